@@ -69,10 +69,12 @@ fn build_node_program(target: &str, version: &str, out_dir: &Path) -> Result<(),
             "--target-dir",
         ])
         .arg(&target_dir);
+
     // The outer build holds the lock of its own directories until this one ends.
     cargo.env("CARGO_BUILD_BUILD_DIR", &target_dir);
     // The nested build must not inherit clippy or the flags of the outer build.
     cargo.env_remove("RUSTC_WORKSPACE_WRAPPER").env_remove("RUSTC_WRAPPER");
+
     // Rust ships musl and a linker for it for every architecture.
     let musl = if target.ends_with("-musl") {
         "\x1f-Clinker=rust-lld\x1f-Clink-self-contained=yes"
@@ -80,6 +82,7 @@ fn build_node_program(target: &str, version: &str, out_dir: &Path) -> Result<(),
         ""
     };
     cargo.env("CARGO_ENCODED_RUSTFLAGS", format!("-Ctarget-feature=+crt-static{musl}"));
+
     let output = cargo.env("MFS_HA_VERSION", version).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     if output.status.success() {
@@ -115,6 +118,7 @@ fn hash_sources() -> io::Result<String> {
             files.push(path);
         }
     }
+
     files.sort();
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for file in files {

@@ -145,6 +145,7 @@ pub fn parse_command_line(
         let message = "-inventory names the file `nventory`: write --inventory, or -i";
         return Err(command.error(clap::error::ErrorKind::UnknownArgument, message));
     }
+
     let matches = command.try_get_matches_from_mut(argv).map_err(|mut error| {
         cli::overview::add_command_suggestions(&mut error, &command);
         error
@@ -157,6 +158,7 @@ pub fn parse_command_line(
             command.error(clap::error::ErrorKind::InvalidValue, "--inventory names no file")
         );
     }
+
     if cli.global.json {
         if cli.global.format != OutputFormat::Json
             && matches.value_source("format") == Some(ValueSource::CommandLine)
@@ -184,10 +186,12 @@ pub fn run_cli(
     if cli.global.format == OutputFormat::Json {
         report::enable_json_mode();
     }
+
     // `logs` prints one JSON object per line. A trailing error document would break programs that
     // read it line by line.
     let json =
         cli.global.format == OutputFormat::Json && !matches!(cli.command, CliCommand::Logs(_));
+
     // The watcher and this thread must not both print a result.
     let exit_code = Arc::new(OnceLock::new());
     let finish_once =
@@ -270,6 +274,7 @@ pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> 
         return Err(Error::input("--format prometheus: only `status` has metrics")
             .hint("use table or json here"));
     }
+
     match command {
         CliCommand::Provision(args) => provision::run_provision(context, &args),
         CliCommand::Adopt(args) => adopt::run_adopt(context, &args),

@@ -135,6 +135,7 @@ impl CommandContext {
             Error::input(format!("-i lab:{name}: {fault}"))
                 .hint("`mfsctl lab list` shows the existing labs")
         })?;
+
         let path = lab::overlay_path(name);
         let text = std::fs::read_to_string(&path).map_err(|e| {
             let error = Error::input(format!("lab {name}: {}: {e}", path.display()));

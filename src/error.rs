@@ -350,6 +350,7 @@ mod tests {
             "no master answers; nothing was changed\nm1: no route",
             "m1 printed: nothing was changed",
         ];
+
         assert_eq!(examples().map(|error| error.to_string()), expected);
         assert_eq!(examples().map(|error| error.to_json()["message"].clone()), expected);
         assert_eq!(

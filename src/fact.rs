@@ -185,6 +185,7 @@ fn split_parts<'a, const N: usize>(
         *part = &output[from..to];
         from = to + SEPARATOR.len();
     }
+
     parts[N - 1] = &output[from..];
     Ok(parts)
 }

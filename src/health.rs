@@ -844,6 +844,7 @@ mod tests {
         for (key, port) in [("MATOCL_LISTEN_PORT", "9521"), ("MATOML_LISTEN_PORT", "9519")] {
             report.inventory.moosefs.master.insert(key.to_owned(), port.to_owned());
         }
+
         report
             .inventory
             .nodes
@@ -852,6 +853,7 @@ mod tests {
             .for_each(|mount| mount.port = 9621);
         report.master_report_mut().metaloggers.pop();
         report.master_report_mut().sessions.remove(0);
+
         let findings = format!("{:?}", evaluate_health(&report));
         for expected in ["an answer on port 9521", "on port 9519; if it hangs", "on port 9621, run"]
         {
@@ -912,6 +914,7 @@ mod tests {
             local_state_mut(report, "node1").previous_vips = vec![earlier];
             set_hosts_file(report, "node3", "172.16.0.46 mfsmaster\n");
         }
+
         /// Makes the active master unreachable so that no master serves, and returns the standby's
         /// HA agent.
         fn lose_active_master(report: &mut ClusterReport) -> &mut HaAgentView {
@@ -919,6 +922,7 @@ mod tests {
             report.master = MasterQueryResult::silent("no route to host");
             report.agent_mut("node2")
         }
+
         /// Sets the state after a reboot of the active master while failover is paused.
         fn restart_active_during_pause(report: &mut ClusterReport) {
             let node = report.node_mut("node1");
@@ -928,6 +932,7 @@ mod tests {
             set_drbd_on_both(report, BOTH_SECONDARY);
             report.agent_mut("node2").hold = pause_with_reason("new switch");
         }
+
         /// Sets the state in which the master that served alone has lost its disk, and its peer has
         /// older data.
         fn lose_disk_with_newest_data(report: &mut ClusterReport) {
@@ -940,6 +945,7 @@ mod tests {
                         no disk now: the data here may be older";
             set_agent_note(report.agent_mut("node2"), note);
         }
+
         /// Sets the state in which that master has booted without the disk.
         fn boot_without_newest_disk(report: &mut ClusterReport) {
             let node = report.node_mut("node1");
@@ -955,6 +961,7 @@ mod tests {
                 set_by: "ann@desk".to_owned(),
             })
         }
+
         let cases: &[(&str, &str, &str, InjectFault)] = &[
             ("master-silent", "`mfsctl failover --force --dry-run`", "ha resume", |r| {
                 _ = lose_active_master(r)
@@ -1363,6 +1370,7 @@ mod tests {
                 |r| add_undergoal_chunks(r).chunks.table[4][3] = 9,
             ),
         ];
+
         for (id, required, forbidden, inject_fault) in cases {
             let mut report = healthy_report();
             inject_fault(&mut report);
@@ -1385,6 +1393,7 @@ mod tests {
             report.set_drbd_state("node1", STANDALONE_PRIMARY);
             report.node_mut("node1").drbd_log = Some(log.to_owned());
         }
+
         let cases: &[(&[&str], InjectFault)] = &[
             (&["vip-nowhere", "master-without-vip"], |r| {
                 r.node_mut("node1").vip_present = Some(false)
@@ -1426,6 +1435,7 @@ mod tests {
                 local_state_mut(r, "node2").drbd_version = Some("9.3.3".to_owned())
             }),
         ];
+
         for (expected, inject_fault) in cases {
             let mut report = healthy_report();
             inject_fault(&mut report);
@@ -1474,11 +1484,13 @@ mod tests {
                 && one.find("mfs-ha hold").unwrap() < one.find("mfs-ha demote").unwrap(),
             "{one}"
         );
+
         // `split-brain resolve` ends a pause with this reason.
         let advised = format!(
             "`mfs-ha hold 3600 {}`",
             crate::step::ha_agent::split_brain::TWO_MASTERS_HOLD_REASON
         );
+
         // The virtual IP does not identify the master to stop, so the sides are compared first.
         report.node_mut("node2").vip_present = Some(true);
         let both = finding_with_id(&report, "drbd-two-primaries").fix;
@@ -1527,6 +1539,7 @@ mod tests {
         report.set_unit("node1", PATH_UNIT, "active");
         report.set_unit("node2", PATH_UNIT, "failed");
         assert_eq!(problem_labels(&report), [] as [&str; 0], "nobody is to be told");
+
         report.inventory.notify.to = vec!["ops@example.com".into()];
         let fixes: Vec<String> = evaluate_health(&report)
             .into_iter()
@@ -1538,6 +1551,7 @@ mod tests {
                 && fixes[0].starts_with("`systemctl start mfs-alert.path` on the node"),
             "{fixes:?}"
         );
+
         report.set_unit("node2", PATH_UNIT, "active");
         let finding = finding_with_id(&report, "alerts-unsent");
         assert!(
@@ -1555,6 +1569,7 @@ mod tests {
             report.set_drbd_state(node, STANDALONE_SECONDARY);
             report.set_file(node, HA_CONF, &format!("ADDRESS=10.9.0.{last}\n"));
         }
+
         let findings: Vec<Finding> =
             evaluate_health(&report).into_iter().filter(|f| f.rule == "drbd-connection").collect();
         assert!(
@@ -1568,6 +1583,7 @@ mod tests {
                     && f.fix.starts_with("run `mfsctl provision`")),
             "{findings:?}"
         );
+
         report.set_drbd_state(
             "node2",
             "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----",
@@ -1618,12 +1634,14 @@ mod tests {
             serde_json::json!(report.master),
             serde_json::json!({ "answer": "silent", "reason": reason })
         );
+
         let silent = finding_with_id(&report, "master-silent");
         assert!(
             silent.message.starts_with("mfsctl cannot query")
                 && silent.fix.starts_with("install `bash`"),
             "{silent:?}"
         );
+
         // Where nobody serves, that comes first.
         report.make_unreachable("node1");
         assert!(
@@ -1860,6 +1878,7 @@ mod tests {
             actual.sort();
             expected.sort_unstable();
             assert_eq!(actual, expected, "{name}");
+
             for f in evaluate_health(&report) {
                 assert_eq!(f.fix.is_empty(), f.severity == Severity::Ok, "{f:?}");
                 assert!(
@@ -1891,6 +1910,7 @@ mod tests {
             }
             evaluate_health(&report).into_iter().find(|f| f.id == Some("disk-slow"))
         };
+
         let finding = slow_disk_finding([(5000, 12), (4000, 2300), (6000, 15)], 2000).unwrap();
         assert!(
             finding.subject == "node4"
@@ -1903,6 +1923,7 @@ mod tests {
             slow_disk_finding([(5000, 12), (4000, 2300), (6000, 15)], 400).is_some(),
             "a better minute is no end"
         );
+
         for (what, hour, minute) in [
             ("nobody reads", [(0, 0), (9, 9000), (0, 0)], 9000),
             ("it was asleep", [(5000, 12), (900, 2300), (6000, 15)], 2300),
@@ -1925,6 +1946,7 @@ mod tests {
         report.node_mut("node2").drbd = Some(
             crate::fact::drbd_status::parse_drbd_status(text, "").unwrap().resources.remove(0),
         );
+
         let finding = evaluate_health(&report)
             .into_iter()
             .find(|f| f.rule == "drbd-connection" && f.subject == "node2")
@@ -1945,6 +1967,7 @@ mod tests {
                 &[PromotionObstacle::parse(&format!("{kind} {why}"), &Default::default()).unwrap()],
             )
         };
+
         // `provision` refuses a mount point that is in use.
         assert!(
             fix("volume", "tmpfs is mounted at /data/drbd")
@@ -1954,6 +1977,7 @@ mod tests {
             fix("volume", "Diskless")
                 .starts_with("run `mfsctl provision --limit m2 --only drbd,filesystem`")
         );
+
         let disk =
             fix("volume", "no file system can be read on /dev/vgdrbr/mfs, the disk under DRBD");
         assert!(
@@ -1961,6 +1985,7 @@ mod tests {
                 && !disk.contains("provision"),
             "{disk}"
         );
+
         // As after a boot that renamed the interfaces of both. A standby may be the preferred
         // master.
         assert!(
@@ -1979,6 +2004,7 @@ mod tests {
             "the node has not checked for 7 min whether it could take over".into(),
         );
         report.agent_mut("node2").obstacles = vec![look];
+
         let findings: Vec<Finding> = evaluate_health(&report)
             .into_iter()
             .filter(|f| f.rule == "takeover-agent" && f.id.is_some())
@@ -2032,6 +2058,7 @@ mod tests {
         };
         report.master_report_mut().chunkservers.push(stranger);
         report.master_report_mut().chunks.all.undergoal = 1;
+
         let advised: Vec<Finding> =
             evaluate_health(&report).into_iter().filter(|f| f.fix.contains("-CM0/")).collect();
         assert_eq!(

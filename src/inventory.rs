@@ -195,6 +195,7 @@ fn diagnose_foreign_file(text: &SourceText) -> Option<Diagnostic> {
             shell_quote(&text.name)
         ),
     };
+
     let message = format!("this is {}, not an mfsctl inventory", foreign.description);
     Some(Diagnostic {
         file: text.name.clone(),
@@ -218,6 +219,7 @@ fn read_cluster(
     for (file, text) in texts.iter().enumerate().skip(1) {
         apply_overlay(&mut tree, tree::parse_yaml(&text.text, file, diagnostics)?);
     }
+
     let keys = inventory_keys();
     let mut reader = ValueReader::new(diagnostics, &keys, texts, environment);
     let (document, _) = InventoryDocument::read(&mut reader, Ok(&tree));

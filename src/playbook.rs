@@ -159,12 +159,14 @@ pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
                 quote_if_needed(unknown)
             )));
         }
+
         if stage.run.first().is_some_and(|program| !program.starts_with('/')) {
             return Err(invalid(format!(
                 "stage {}: run needs the absolute path of the program",
                 stage.id
             )));
         }
+
         if let Some(later) = stage
             .after
             .iter()
@@ -176,18 +178,21 @@ pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
                 stage.id
             )));
         }
+
         if let Some(commit) = stage.commit.as_ref().filter(|c| !stage.steps.contains(c)) {
             return Err(invalid(format!(
                 "stage {}: commits at {commit}, which is not one of its steps",
                 stage.id
             )));
         }
+
         if let Some(step) = stage.wait_before.as_ref().filter(|step| !stage.steps.contains(step)) {
             return Err(invalid(format!(
                 "stage {}: waits before {step}, which is not one of its steps",
                 stage.id
             )));
         }
+
         if stage.aside && !(stage.after.is_empty() && stage.after_any.is_empty()) {
             return Err(invalid(format!(
                 "stage {}: it runs in the background (aside), so it cannot wait for other stages",
@@ -196,6 +201,7 @@ pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
         }
         earlier_stages.push(&stage.id);
     }
+
     if playbook.stages.iter().filter(|s| s.commit.is_some()).count() > 1 {
         return Err(invalid("it has two points of no return".to_owned()));
     }
@@ -225,6 +231,7 @@ pub fn check_site_playbook(site: &Playbook, builtin: &Playbook) -> Result<()> {
                 stage.id
             )));
         }
+
         match remaining.next() {
             Some(expected) if expected.id != stage.id => {
                 return Err(invalid(format!(
@@ -238,6 +245,7 @@ pub fn check_site_playbook(site: &Playbook, builtin: &Playbook) -> Result<()> {
             _ => {}
         }
     }
+
     match remaining.next() {
         None => Ok(()),
         Some(missing) => Err(invalid(format!("stage {} is missing", missing.id))),
@@ -298,6 +306,7 @@ mod tests {
             ))
             .contains("not one of its steps")
         );
+
         let aside = "{id: a, title: A, on: all, steps: [hostname]}\n  - {id: b, title: B, on: all, \
                      steps: [hostname], after: [a], aside: true}";
         assert!(wrong(&format!("{stage}  - {aside}\n")).contains("cannot wait for other stages"));

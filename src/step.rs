@@ -246,6 +246,7 @@ pub fn plan_step(step: &StepDefinition, view: &StepView) -> StepOutcome {
         .iter()
         .flat_map(|group| group.iter())
         .any(|candidate| candidate.name == step.name);
+
     match view
         .cluster
         .nodes
@@ -320,6 +321,7 @@ mod tests {
         for name in ["node1", "node3"] {
             world.facts_mut(name).blocks.timed_out = true;
         }
+
         let planned =
             |node: &str, step: &str| plan_step(find_step(step).unwrap(), &world.view(node));
         for (node, step, whose) in [
@@ -332,18 +334,21 @@ mod tests {
                 "{node} {step}"
             );
         }
+
         assert!(!matches!(planned("node4", "chunk-disks"), StepOutcome::Refused(_)));
         assert!(!matches!(planned("node3", "chunkserver-running"), StepOutcome::Refused(_)));
         assert!(
             !matches!(planned("node1", "takeover-yield"), StepOutcome::Refused(_)),
             "the service can leave such a master"
         );
+
         let leaves = |world: &StepFixture| {
             expect_refusal(&plan_step(find_step("lvm").unwrap(), &world.view("node1")))
                 .fix
                 .contains("`mfsctl switchover`")
         };
         assert!(!leaves(&world));
+
         world.add_mount("node1", "/dev/drbd0", "/data/drbd", "xfs");
         assert!(leaves(&world));
     }

@@ -63,6 +63,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         firewall::firewall_probe(node.address),
         ShellProbe { name: "pending".to_owned(), script: pending_work_probe(cluster, node) },
     ];
+
     if node.has_role(NodeRole::Chunkserver) {
         let disks: Vec<&str> = node.disks.iter().map(|disk| disk.path.as_str()).collect();
         probes.push(identity::identity_probe(layout::moosefs::CHUNKSERVER_ID, &disks));
@@ -76,6 +77,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
             journal::journal_probe(),
         ]);
     }
+
     if layout::high_availability::is_witness(cluster, node) {
         probes.push(witness::witness_probe(&layout::high_availability::witness_vote_file(cluster)));
     }
@@ -152,6 +154,7 @@ pub fn parse_host_facts(
         leftovers,
         ..HostFacts::default()
     };
+
     // Otherwise every unit would count as stopped, and steps would promote or mount while the HA
     // agent is running.
     if let Some(units) =
@@ -164,6 +167,7 @@ pub fn parse_host_facts(
             &format!("systemctl show ended with {}", units.status),
         ));
     }
+
     if let Some(ids) = outputs.get("identity") {
         facts.identity = identity::parse_identity(&ids.text)?;
     }
@@ -224,6 +228,7 @@ fn run_probe_request(
         }
         _ => error.to_string(),
     })?;
+
     frame::split_outputs(&output.stdout, nonce, BINARY_PROBES)
         .inspect(|outputs| log_probe_results(&node.name, outputs))
         .map_err(|reason| {
@@ -426,10 +431,12 @@ mod tests {
             SURVEY_TIMEOUT,
         )
         .unwrap();
+
         outputs.insert(
             "units".to_owned(),
             crate::fact::ProbeOutput { text: String::new(), status: 1 },
         );
+
         let mut observe_with = |init: &str| {
             let system = outputs.get_mut("system").unwrap();
             system.text = system
@@ -440,6 +447,7 @@ mod tests {
                 .collect();
             parse_host_facts(&cluster, node, &outputs)
         };
+
         assert!(
             observe_with("systemd")
                 .unwrap_err()
@@ -472,12 +480,14 @@ mod tests {
                     .count();
                 assert_eq!(all.len() - reduced.len(), left_out, "{name}");
             }
+
             let facts =
                 survey_for_live_view(&cluster, node, &mut LocalTransport::new(name)).unwrap();
             assert!(
                 !facts.system.hostname.is_empty() && facts.packages == Default::default(),
                 "{name}"
             );
+
             let facts = survey_for_health(&cluster, node, &mut LocalTransport::new(name)).unwrap();
             assert!(
                 facts.packages != Default::default() && facts.blocks == Default::default(),

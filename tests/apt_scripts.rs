@@ -45,6 +45,7 @@ impl AptSandbox {
         for name in ["repo", "lists", "cache/archives/partial", "bin", "sbin"] {
             fs::create_dir_all(dir.path().join(name)).unwrap();
         }
+
         let server = Command::new("timeout")
             .args(["300", "python3", "-u", "-m", "http.server", "--bind", "127.0.0.1", "0"])
             .current_dir(dir.path().join("repo"))
@@ -55,6 +56,7 @@ impl AptSandbox {
         let mut sandbox = Self { dir, server };
         let mut line = String::new();
         BufReader::new(sandbox.server.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+
         let port: u16 = line
             .split_whitespace()
             .skip_while(|word| *word != "port")
@@ -64,6 +66,7 @@ impl AptSandbox {
             .unwrap();
         sandbox.write("sources.list", &format!("deb [trusted=yes] http://127.0.0.1:{port} ./\n"));
         sandbox.write("status", "");
+
         let path = sandbox.dir.path().display();
         let conf = format!(
             "Dir::State::Lists \"{path}/lists\";\n\
@@ -74,6 +77,7 @@ impl AptSandbox {
              APT::Architecture \"amd64\";\n\
              Acquire::GzipIndexes \"false\";\n"
         );
+
         sandbox.write("apt.conf", &conf);
         // The scripts must not touch the host's dpkg, and nothing is installed on the host.
         sandbox.write_stub("dpkg", "#!/bin/sh\n");
@@ -204,6 +208,7 @@ fn lists_damaged_by_a_power_cut_are_read_again() {
             [&bytes[..bytes.len() / 4], &vec![0; bytes.len() - bytes.len() / 4][..]].concat()
         }),
     ];
+
     for list in ["_Packages", "Release"] {
         for (case, corrupt) in &corruptions {
             corrupt_file(&sandbox.find_package_list(list), corrupt);
@@ -248,6 +253,7 @@ fn a_rotated_signing_key_is_fetched_again() {
     let key = format!("{etc}/keyrings/mfsctl-moosefs.asc");
     let list = "etc/sources.list.d/mfsctl-moosefs.list";
     fs::write(&key, "BEGIN PGP PUBLIC KEY BLOCK old\n").unwrap();
+
     let serve_key = |label: &str| {
         let text = format!(
             "#!/bin/sh\n\
@@ -264,6 +270,7 @@ fn a_rotated_signing_key_is_fetched_again() {
          available: NO_PUBKEY 1' >&2\n\
          exit 100\n",
     );
+
     let refresh_script = format!("{APT_LISTS_SCRIPT}sources=$1\nshift\nfresh_lists \"$@\"\n")
         .replace("/etc/apt", etc);
     let refresh_stderr = |should_succeed: bool| {
@@ -275,6 +282,7 @@ fn a_rotated_signing_key_is_fetched_again() {
     serve_key("new");
     sandbox.write(list, &format!("deb [signed-by={key}] http://10.0.0.1/debian x main\n"));
     assert!(refresh_stderr(false).contains("NO_PUBKEY"), "a mirror's key is not ours to fetch");
+
     sandbox.write(
         list,
         &format!(
@@ -283,12 +291,14 @@ fn a_rotated_signing_key_is_fetched_again() {
     );
     serve_key("old");
     assert!(refresh_stderr(false).contains("NO_PUBKEY"), "it is the same");
+
     serve_key("new");
     assert!(refresh_stderr(true).starts_with("the repository's signing key has changed"));
     assert!(
         sandbox.find_package_list("_Packages").exists()
             && !Path::new(&format!("{key}.mfsctl")).exists()
     );
+
     // The error message of Debian 13.
     fs::write(&key, "BEGIN PGP PUBLIC KEY BLOCK old\n").unwrap();
     let apt = fs::read_to_string(sandbox.path("bin/apt-get")).unwrap();
@@ -323,11 +333,13 @@ fn the_release_of_the_masters_is_installed_where_it_is_offered() {
             sandbox.path("cache/archives").join(format!("{PACKAGE}_{expected_version}_all.deb"));
         assert!(fetched.exists(), "{release}: {expected_version} was not downloaded");
     };
+
     let sandbox = AptSandbox::new();
     sandbox.publish_additional_version("3.0.118-1", "");
     assert_downloads(&sandbox, "3.0.117", "3.0.117-1");
     sandbox.clear_package_cache();
     assert_downloads(&sandbox, "3.0.116", "3.0.118-1");
+
     // Debian's packages depend on `moosefs-common` of their own release.
     let sandbox = AptSandbox::new();
     for version in ["3.0.117-1", "3.0.118-1"] {
@@ -336,6 +348,7 @@ fn the_release_of_the_masters_is_installed_where_it_is_offered() {
             &format!("Depends: moosefs-common (= {version})\n"),
         );
     }
+
     let common = "Package: moosefs-common\n\
                   Status: install ok installed\n\
                   Maintainer: x <x@localhost>\n\
@@ -390,6 +403,7 @@ fn install_waits_for_the_dpkg_lock_before_changing_anything() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
+
     BufReader::new(upgrade.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
     sandbox.assert_installs(PACKAGE, "another program has the lock");
     assert!(upgrade.wait().unwrap().success());
@@ -461,6 +475,7 @@ fn the_first_available_of_several_alternatives_is_installed() {
         apt_calls.lines().last().unwrap().ends_with(&format!("install -- {PACKAGE}")),
         "{apt_calls}"
     );
+
     let out = sandbox.run_install_script("moosefs-nothing|moosefs-neither");
     let stderr = String::from_utf8(out.stderr).unwrap();
     assert!(
@@ -468,6 +483,7 @@ fn the_first_available_of_several_alternatives_is_installed() {
             && stderr.starts_with("no repository of this host offers: moosefs-nothing"),
         "{stderr}"
     );
+
     // An exact version is installed even if it is outside the inventory's version line.
     sandbox.publish_only_version("4.57.5-1");
     sandbox.clear_package_cache();
@@ -500,6 +516,7 @@ fn a_planned_source_list_is_queried_without_replacing_the_current_one() {
         "#!/bin/sh\n\
          case \"$*\" in *Version*) ;; *) echo 'moosefs-client|install ok installed' ;; esac\n",
     );
+
     let next = fs::read_to_string(sandbox.path("sources.list")).unwrap();
     let offers = |refresh: &str, list: &str| {
         let stdout = sandbox
@@ -510,10 +527,12 @@ fn a_planned_source_list_is_queried_without_replacing_the_current_one() {
             .stdout;
         String::from_utf8(stdout).unwrap().contains("offer|moosefs-client|3.0.117-1\n")
     };
+
     assert_eq!(
         [offers("refresh", ""), offers("refresh", &next), offers("refresh", "")],
         [false, true, false]
     );
+
     // The host's own `apt-get update` does not know the planned source list.
     sandbox.run_script("apt-get -q update", &[]);
     assert!(offers("-", &next));
@@ -532,6 +551,7 @@ fn a_half_upgraded_package_is_reported_with_its_old_version() {
         "#!/bin/sh\nexec /usr/bin/dpkg-query --admindir \"$ROOM/dpkg\" \"$@\"\n",
     );
     fs::create_dir_all(sandbox.path("dpkg/updates")).unwrap();
+
     let package = |name: &str, status: &str, versions: &str| {
         format!(
             "Package: {name}\n\
@@ -541,6 +561,7 @@ fn a_half_upgraded_package_is_reported_with_its_old_version() {
              {versions}Description: x\n\n"
         )
     };
+
     let cut = "Version: 3.0.118-1\nConfig-Version: 3.0.117-1\n";
     let status = [
         package(
@@ -553,6 +574,7 @@ fn a_half_upgraded_package_is_reported_with_its_old_version() {
         package("moosefs-master", "hold ok installed", "Version: 3.0.118-1\n"),
         package("moosefs-metalogger", "install ok unpacked", cut),
     ];
+
     sandbox.write("dpkg/status", &status.concat());
     let out =
         sandbox.run_script(&format!("{APT_LISTS_SCRIPT}{RELEASES_SCRIPT}"), &["apt-get", "-", "-"]);
@@ -580,6 +602,7 @@ fn a_full_boot_partition_that_blocks_dpkg_is_reported() {
          echo Filesystem\n\
          for path do case $path in /*) echo \"disk $path\" ;; esac; done\n",
     );
+
     let out = sandbox.run_install_script(PACKAGE);
     let stderr = String::from_utf8(out.stderr).unwrap();
     assert!(
@@ -609,6 +632,7 @@ fn an_immutable_passwd_file_that_blocks_useradd_is_reported() {
         ),
     );
     sandbox.write_stub("lsattr", "#!/bin/sh\n[ \"$3\" != /etc/passwd ] || echo \"----i---- $3\"\n");
+
     let stderr = String::from_utf8(sandbox.run_install_script(PACKAGE).stderr).unwrap();
     assert!(
         stderr.contains("useradd: cannot open /etc/passwd")

@@ -84,10 +84,12 @@ fn read_source_file(path: PathBuf) -> SourceFile {
         .iter()
         .map(|segment| segment.to_str().unwrap().to_owned())
         .collect();
+
     // A crate is the outermost module of its files.
     let root = if segments[0] == "crates" { &segments[1..2] } else { &[] };
     let mut module = [root, &segments[2 * root.len() + 1..]].concat();
     module.pop_if(|last| last == "lib");
+
     let text = fs::read_to_string(&path).unwrap();
     let product = text.split(UNIT_TESTS_HEADER).next().unwrap();
     let code: String =
@@ -100,6 +102,7 @@ fn read_source_file(path: PathBuf) -> SourceFile {
                 .map(|path| (offset, [root, &path].concat())),
         );
     }
+
     for (offset, prefix) in
         code.match_indices("super::").filter(|(offset, _)| !code[..*offset].ends_with("super::"))
     {
@@ -108,6 +111,7 @@ fn read_source_file(path: PathBuf) -> SourceFile {
         let base = &module[..module.len().saturating_sub(levels_up)];
         imports.extend(parse_paths(rest).into_iter().map(|path| (offset, [base, &path].concat())));
     }
+
     let imports =
         imports.into_iter().map(|(offset, path)| (code[..offset].lines().count(), path)).collect();
     SourceFile { path, module, imports }
@@ -129,6 +133,7 @@ fn parse_paths(code: &str) -> Vec<ModulePath> {
             .map(|tail| [vec![segment.clone()], tail].concat())
             .collect();
     };
+
     let mut depth = 0;
     let mut at_member_start = true;
     let mut paths = Vec::new();
@@ -192,6 +197,7 @@ fn no_command_imports_another() {
             violations.push(format!("{}:{line}: {}", source.path.display(), path.join("::")));
         }
     }
+
     assert!(
         violations.is_empty(),
         "code that two commands need belongs in src/workflow:\n{}",
@@ -219,6 +225,7 @@ fn sibling_modules_have_no_import_cycle() {
             }
         }
     }
+
     // A module that imports none of the remaining modules is in no cycle.
     while let Some(leaf) = edges
         .iter()
@@ -227,6 +234,7 @@ fn sibling_modules_have_no_import_cycle() {
     {
         edges.remove(leaf);
     }
+
     let remaining: Vec<String> = edges.keys().map(|module| module.join("::")).collect();
     assert!(
         remaining.is_empty(),

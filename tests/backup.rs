@@ -185,6 +185,7 @@ fn a_lost_connection_leaves_no_scratch_directory() {
     })
     .unwrap_err();
     assert_eq!((stopped.kind, stopped.message().as_str()), (ErrorKind::Failed, "stop"));
+
     let scratch = node.scratch.clone().unwrap();
     assert!(Path::new(&scratch).is_dir());
     drop(node);

@@ -47,6 +47,7 @@ fn record_workload_until(load_writers: usize, prefix: &str) -> RecordedWorkload 
         assert!(begin.elapsed() < Duration::from_secs(60));
         std::thread::sleep(Duration::from_millis(20));
     }
+
     fs::write(dir.path().join("log.stop"), "").unwrap();
     writer.join().unwrap().unwrap();
     RecordedWorkload { _dir: dir, data, log }
@@ -97,18 +98,22 @@ fn missing_damaged_and_misplaced_records_are_detected() {
     let size = usize::try_from(record::RECORD_BYTES).unwrap();
     fs::write(&file, &whole[..whole.len() - size]).unwrap();
     assert_eq!(checked_count(&workload.data, &workload.log, "lost"), 1);
+
     let mut zeros = whole.clone();
     zeros[size..2 * size].fill(0);
     fs::write(&file, &zeros).unwrap();
     assert_eq!(checked_count(&workload.data, &workload.log, "lost"), 1);
+
     let mut flipped = whole.clone();
     flipped[size + 9] ^= 1;
     fs::write(&file, &flipped).unwrap();
     assert_eq!(checked_count(&workload.data, &workload.log, "damaged"), 1);
+
     let mut swapped = whole.clone();
     swapped.copy_within(..size, size);
     fs::write(&file, &swapped).unwrap();
     assert_eq!(checked_count(&workload.data, &workload.log, "damaged"), 1);
+
     fs::remove_file(&file).unwrap();
     assert!(checked_count(&workload.data, &workload.log, "lost") > 1);
 }
@@ -135,6 +140,7 @@ fn temporarily_unreadable_data_are_reported_but_not_lost() {
         assert!(report.contains("\nlost=0\n"), "{report}");
         report.contains(&format!("\nunreadable={}:", file.display()))
     };
+
     // On a busy machine the file may be back before the checker reads it.
     assert!((0..5).any(|_| reports_unreadable()));
     assert!(
@@ -171,6 +177,7 @@ fn undone_renames_lost_files_and_resurrected_files_are_detected() {
         1,
         "the rename is undone"
     );
+
     fs::remove_file(&new).unwrap();
     assert_eq!(checked_count(&workload.data, &workload.log, "files_lost"), 1);
     fs::write(record::paths_before_and_after_rename(&workload.data, 2, 0).1, "back").unwrap();
@@ -207,6 +214,7 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
     let is_close = |actual: f64, expected: f64| (actual - expected).abs() < 0.45;
     let history =
         |samples: Vec<MasterSample>| MasterHistory { samples, unreachable_periods: Vec::new() };
+
     // One master serves after the other.
     let a = history(
         [repeated_samples(now, 0..5, ACTIVE_LINE), repeated_samples(now, 5..10, STANDBY_LINE)]
@@ -217,6 +225,7 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
             .concat(),
     );
     assert_eq!(measure_overlaps(&a, &b, now), RoleOverlaps::default());
+
     // The second master serves three seconds too early.
     let early = history(
         [repeated_samples(now, 0..2, STANDBY_LINE), repeated_samples(now, 2..10, ACTIVE_LINE)]
@@ -230,6 +239,7 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
         "{actual:?}"
     );
     assert!(measure_overlaps(&a, &early, now + Duration::from_secs(6)) == RoleOverlaps::default());
+
     // The first master is frozen and disconnected.
     let mut cut = history(
         [repeated_samples(now, 0..2, ACTIVE_LINE), repeated_samples(now, 2..8, FROZEN_LINE)]
@@ -247,6 +257,7 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
         "{actual:?}"
     );
     assert!(is_close(actual.two_masters, 4.0), "{actual:?}");
+
     // A frozen master without the virtual IP does not count, but one that is not frozen counts even
     // without it.
     for (line, expected) in
@@ -257,6 +268,7 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
         );
         assert!(is_close(measure_overlaps(&aside, &other, now).two_masters, expected), "{line}");
     }
+
     cut.unreachable_periods.push((now + Duration::from_secs(1), None));
     let actual = measure_overlaps(&cut, &other, now);
     assert!(
@@ -265,6 +277,7 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
             && is_close(actual.frozen_primary, 4.0),
         "{actual:?}"
     );
+
     // A node without samples claims nothing.
     other.samples.retain(|l| l.at < now + Duration::from_secs(1));
     assert_eq!(measure_overlaps(&cut, &other, now), RoleOverlaps::default());

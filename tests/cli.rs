@@ -160,17 +160,20 @@ fn findings_are_explained_without_an_inventory() {
         out.contains("stale-metadata (critical)") && out.contains("why: ") && out.contains("fix: "),
         "{out}"
     );
+
     let (code, out, _) = run_mfsctl(&["doctor", "--explain", "vip-two", "--format", "json"]);
     let definition: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(
         (code, definition["id"].as_str(), definition["severity"].as_str()),
         (0, Some("vip-two"), Some("critical"))
     );
+
     let (code, out, err) = run_mfsctl(&["doctor", "--explain", "stale-metdata"]);
     assert_eq!((code, out.as_str()), (2, ""));
     assert!(err.contains("did you mean") && err.contains("stale-metadata"), "{err}");
     let (code, out, _) = run_mfsctl(&["doctor", "--list"]);
     assert!(code == 0 && out.contains("drbd-diskless") && out.contains("port-blocked"), "{out}");
+
     let all: serde_json::Value =
         serde_json::from_str(&run_mfsctl(&["doctor", "--list", "--format", "json"]).1).unwrap();
     assert!(all.as_array().unwrap().len() > 90 && all[0]["fix"].is_string());
@@ -182,6 +185,7 @@ fn findings_are_explained_without_an_inventory() {
     ] {
         assert_eq!(run_mfsctl(args).0, 2, "{args:?}");
     }
+
     let (code, _, err) = run_mfsctl(&["-i", "nowhere.yaml", "doctor"]);
     assert!(code == 2 && err.contains("nowhere.yaml"), "{err}");
 }
@@ -274,6 +278,7 @@ fn arguments_are_validated_before_any_node_is_contacted() {
             .split('|')
             .for_each(|part| assert!(err.contains(part), "{command_line}: {err}"));
     }
+
     assert!(!backups.exists());
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (code, err) = run_in_process(
@@ -325,6 +330,7 @@ fn a_lab_owned_by_root_tells_other_users_to_use_sudo() {
     std::fs::create_dir_all(&lab).unwrap();
     std::fs::write(state.join(".lab.lock"), "").unwrap();
     std::fs::write(lab.join("lab.json"), "").unwrap();
+
     // With a strict umask the directory of all labs is unreadable, too.
     for closed in [&lab, &state] {
         std::fs::set_permissions(closed, Permissions::from_mode(0o000)).unwrap();
@@ -340,6 +346,7 @@ fn a_lab_owned_by_root_tells_other_users_to_use_sudo() {
             } else {
                 Command::new(env!("CARGO_BIN_EXE_mfsctl"))
             };
+
             let output = command
                 .env("MFSCTL_LAB_STATE", &state)
                 .current_dir("/")
@@ -390,6 +397,7 @@ fn playbooks_are_shown_and_checked() {
     let (code, _, err) = run_mfsctl(&["playbook", "show", "nothing"]);
     assert_eq!(code, 2);
     assert!(err.contains("provision"), "{err}");
+
     let home = tempfile::tempdir().unwrap();
     std::fs::write(
         home.path().join("p.yaml"),
@@ -398,10 +406,12 @@ fn playbooks_are_shown_and_checked() {
          stages:\n  - {id: x, title: X, on: all, steps: [nonsense]}\n",
     )
     .unwrap();
+
     let output =
         mfsctl_command(home.path()).args(["playbook", "check", "p.yaml"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("there is no step nonsense"));
+
     let (code, _, err) = run_mfsctl(&["playbook", "check", "/dev/zero"]);
     assert!(code == 2 && err.contains("larger than 1 MiB"), "{err}");
 }
@@ -418,6 +428,7 @@ fn the_manuals_example_stage_is_valid_in_the_upgrade_playbook() {
         shown.replacen("    {\n", &format!("{stage}\n    {{\n"), 1),
     )
     .unwrap();
+
     let output =
         mfsctl_command(home.path()).args(["playbook", "check", "upgrade.yaml"]).output().unwrap();
     assert_eq!(
@@ -495,6 +506,7 @@ fn inventory_names_stages_and_finding_ids_are_completed() {
         completions_for(&["-i", "i.yaml", "provision", "--limit", "node1,!ra"]),
         ["node1,!rack2"]
     );
+
     // An earlier argument was typed in another encoding.
     let gbk = OsStr::from_bytes(b"\xb4\xe6");
     let words = [
@@ -504,6 +516,7 @@ fn inventory_names_stages_and_finding_ids_are_completed() {
         OsStr::new("--only"),
         gbk,
     ];
+
     assert_eq!(
         completions_for(&[&words[..], &[OsStr::new("--limit"), OsStr::new("node1,!ra")]].concat()),
         ["node1,!rack2"]
@@ -538,6 +551,7 @@ fn errors_are_json_with_format_json() {
             error["message"].as_str().unwrap().to_owned(),
         )
     };
+
     let (code, kind, message) = error(&["--format", "json", "-i", "nowhere.yaml", "status"]);
     assert!((code, kind.as_str()) == (2, "input") && message.contains("nowhere.yaml"), "{message}");
     assert_eq!(error(&["history", "20200101T000000-abcd", "--format=json"]).1, "input");
@@ -545,6 +559,7 @@ fn errors_are_json_with_format_json() {
         error(&["provision", "--dryrun", "--format", "json"]).2,
         "unexpected argument '--dryrun' found"
     );
+
     // A command with a JSON document of its own reports the error as a key of that document.
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("inventory.yaml"), "name: x\n").unwrap();
@@ -554,6 +569,7 @@ fn errors_are_json_with_format_json() {
         .unwrap();
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&document["ok"], &document["error"]["kind"]), (&false.into(), &"input".into()));
+
     // `logs` prints one object for each log line, and nothing else.
     let (code, out, err) =
         run_mfsctl(&["-i", LAB_INVENTORY, "--format", "json", "logs", "--grep", "("]);
@@ -584,11 +600,13 @@ fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
                 .unwrap();
             (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
         };
+
         let (code, err) = shell(">/dev/full");
         assert!(
             code == 1 && err.contains("standard output could not be written: No space left"),
             "{words:?}: {code} {err}"
         );
+
         let (code, err) = shell("| true");
         assert!(code == 0 && !err.contains("error"), "{words:?}: {code} {err}");
     }
@@ -605,6 +623,7 @@ fn the_inventory_is_read_from_stdin_or_its_default_path() {
             command.args(words).args(["inventory", "check"]).write_stdin(input).output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
     };
+
     assert_eq!(check(&["-i", "-"], None, &lab).0, 0);
     let (code, err) = check(&["-i", "-"], None, "name: a b\n");
     assert!(code == 2 && err.contains("\n-:1:7: unsafe name"), "{err}");
@@ -618,6 +637,7 @@ fn the_inventory_is_read_from_stdin_or_its_default_path() {
             .contains("standard input, so it cannot be changed"),
         "{changed:?}"
     );
+
     std::fs::write(home.path().join("inventory.yml"), &lab).unwrap();
     assert_eq!(check(&[], None, "").0, 0);
     assert_eq!(check(&[], Some(""), "").0, 0, "an empty variable is none");
@@ -655,6 +675,7 @@ fn help_fits_into_eighty_columns() {
         overlong.extend(broken.map(|(line, _)| line.to_owned()));
         command.get_subcommands().for_each(|c| collect_overlong_lines(c, overlong));
     }
+
     let mut overlong = Vec::new();
     collect_overlong_lines(
         &<mfsctl::command::Cli as clap::CommandFactory>::command(),

@@ -26,6 +26,7 @@ fn run_as_child_process(command_line: &str) -> ! {
     let command_line =
         std::iter::once("mfsctl").chain(command_line.split(' ')).map(Into::into).collect();
     mfsctl::report::print_data("@@");
+
     let status = mfsctl::command::run_cli(command_line, |global| match scenario {
         "sigint" => CommandContext::with_connector(
             global,
@@ -54,9 +55,11 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
     if let Ok(command_line) = std::env::var(COMMAND_LINE_VAR) {
         run_as_child_process(&command_line);
     }
+
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("inventory.yaml"), inventory).unwrap();
     let mut command = Command::new("/usr/bin/env");
+
     // Tests that run as a background job inherit an ignored SIGINT.
     command.arg("--default-signal=INT").arg(std::env::current_exe().unwrap());
     command
@@ -68,11 +71,13 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
         .env("USER", "tester")
         .env("COLUMNS", "120")
         .env(COMMAND_LINE_VAR, command_line);
+
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let stdout = text(&output.stdout);
     let stderr = text(&output.stderr);
     let stdout = stdout.split_once("@@\n").unwrap().1;
+
     // Nodes work concurrently, so their progress lines come in any order.
     let progress = regex::Regex::new(r"(?m)^ +\d+\.\ds .*\n").unwrap();
     let stderr = progress.replace_all(&stderr, "");
@@ -128,6 +133,7 @@ fn an_mfsctl_older_than_the_last_provisioning_is_refused() {
             "{command_line}: {refused}"
         );
     }
+
     let accepted =
         run_command(&format!("{NEWER_SCENARIO}provision --only names --yes --accept-older"));
     assert!(accepted.starts_with("exit 0\n") && writes_files(&accepted), "{accepted}");
@@ -153,6 +159,7 @@ fn removing_a_label_that_files_need_requires_accept() {
             "{command_line}: {refused}"
         );
     }
+
     let accepted =
         run_command("labelled: provision --only chunkservers --dry-run --accept storage-classes");
     assert!(accepted.contains(&format!("warning: {lost}")), "{accepted}");
@@ -208,6 +215,7 @@ fn the_debug_log_records_decisions_and_changes_nothing_else() {
         run_command("provision --only names --yes -vv"),
     ]
     .concat();
+
     for expected in [
         "lock: requested the operator lock node=m1 is_reacquire=false answer=held",
         "lock: releasing the operator lock node=m2 changed=true",
@@ -264,6 +272,7 @@ fn forced_failover_promotes_a_master_if_both_are_up_and_neither_serves() {
             && refused.contains("`mfsctl failover --force` forces a promotion"),
         "{refused}"
     );
+
     let dry_run = run_command("idle: failover --force --dry-run");
     assert!(
         dry_run.starts_with("exit 0\n")
@@ -271,6 +280,7 @@ fn forced_failover_promotes_a_master_if_both_are_up_and_neither_serves() {
             && dry_run.contains("leave it on"),
         "{dry_run}"
     );
+
     let done = run_command("idle: failover --force --yes");
     assert!(done.starts_with("exit 0\n") && done.contains("done: m1 serves"), "{done}");
     let on_healthy_pair = run_command("failover --force --yes");
@@ -301,6 +311,7 @@ fn stale_metadata_are_not_replicated_to_a_replacement_master() {
             "{older}: {refused}"
         );
     }
+
     let unconfirmed = provision("UpToDate no-answer", "");
     assert!(
         unconfirmed.starts_with("exit 3\n")
@@ -309,6 +320,7 @@ fn stale_metadata_are_not_replicated_to_a_replacement_master() {
         "{unconfirmed}"
     );
     assert!(creates_drbd_metadata(&provision("UpToDate no-answer", " --accept-loss m2")));
+
     for newest in ["UpToDate nobody", "Consistent m2"] {
         assert!(creates_drbd_metadata(&provision(newest, "")), "{newest}: nobody is asked");
     }
@@ -324,6 +336,7 @@ fn a_side_that_cannot_be_mounted_is_never_discarded_without_an_image() {
             && position("save a block image") < position("create new DRBD metadata"),
         "{plan}"
     );
+
     for (command_line, reason) in [
         (
             "unmountable 1024: split-brain resolve --keep m1 --discard m2 --yes",

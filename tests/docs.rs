@@ -53,6 +53,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
         .arg("/usr")
         .status();
     assert!(installed.unwrap().success());
+
     let mut problems = Vec::new();
     for page in read_all_pages()
         .iter()
@@ -127,6 +128,7 @@ fn every_command_in_the_manual_parses() {
             }
         }
     }
+
     assert_no_problems(&problems, "commands do not parse");
     assert!(checked_count > 200, "only {checked_count} commands were found");
 }
@@ -153,6 +155,7 @@ fn prompts_that_yes_does_not_cover_are_in_the_help_too() {
             problems.extend((!is_in_help).then(|| page.path.display().to_string()));
         }
     }
+
     assert_no_problems(&problems, "pages promise a question that `--yes` answers");
     assert!(checked_count > 1, "only {checked_count} pages were found");
 }
@@ -181,12 +184,14 @@ fn every_command_in_help_and_hints_exists() {
             }));
         }
     };
+
     let code = regex::Regex::new("`(mfsctl [^`]+)`").unwrap();
     let texts = shown::user_visible_texts();
     assert!(texts.len() > 10_000, "only {} texts were found", texts.len());
     for (file, line, text) in texts {
         code.captures_iter(&text).for_each(|c| check(format!("{}:{line}", file.display()), &c[1]));
     }
+
     let mut open = vec![<Cli as clap::CommandFactory>::command()];
     while let Some(command) = open.pop() {
         let help = command.get_long_about().map(ToString::to_string).unwrap_or_default();
@@ -195,6 +200,7 @@ fn every_command_in_help_and_hints_exists() {
             .for_each(|l| check(format!("help of {}", command.get_name()), &format!("mfsctl {l}")));
         open.extend(command.get_subcommands().cloned());
     }
+
     assert_no_problems(&problems, "commands do not exist");
     assert!(checked_count > 300, "only {checked_count} commands were found");
 }
@@ -216,6 +222,7 @@ fn every_stage_and_check_named_in_a_text_exists() {
         accept.filter_map(|arg| arg.get_help()).for_each(|help| checks += &help.to_string());
         open.extend(command.get_subcommands().cloned());
     }
+
     let named = regex::Regex::new("--(only|skip|accept) ([a-z]+(?:[,-][a-z]+)*)").unwrap();
     let program = shown::user_visible_texts()
         .into_iter()
@@ -225,6 +232,7 @@ fn every_stage_and_check_named_in_a_text_exists() {
         .map(|page| (page.path.display().to_string(), fs::read_to_string(&page.path).unwrap()));
     let mut problems = Vec::new();
     let mut checked_count = 0;
+
     for (place, text) in program.chain(pages) {
         for option in named.captures_iter(&text) {
             checked_count += 1;
@@ -239,6 +247,7 @@ fn every_stage_and_check_named_in_a_text_exists() {
             );
         }
     }
+
     assert_no_problems(&problems, "stages or checks do not exist");
     assert!(checked_count > 50, "only {checked_count} were found");
 }
@@ -268,6 +277,7 @@ fn every_node_command_in_the_manual_exists() {
             }
         }
     }
+
     assert_no_problems(&problems, "commands for the nodes do not exist");
     assert!(checked_count > 25, "only {checked_count} commands were found");
 }
@@ -290,6 +300,7 @@ fn commands_with_comments_fit_into_eighty_columns() {
                 .map(|l| format!("{}: {l}", page.path.display())),
         );
     }
+
     assert_no_problems(&problems, "lines are too long");
     assert!(checked_count > 50, "only {checked_count} lines were found");
 }
@@ -309,6 +320,7 @@ fn inventory_examples_in_the_manual_are_valid() {
         secret_resolver: None,
         readable_file: None,
     };
+
     let block =
         regex::Regex::new(r"(?m)^\n( {4,}[a-z_]+:(?: +[#{\[].*)?\n(?: {4,}.*\n)*)").unwrap();
     let mut problems = Vec::new();
@@ -332,6 +344,7 @@ fn inventory_examples_in_the_manual_are_valid() {
             problems.extend(diagnostics.iter().filter(|d| !d.warning).map(ToString::to_string));
         }
     }
+
     assert_no_problems(&problems, "mistakes are in examples of the inventory");
     assert!(checked_count > 12, "only {checked_count} examples were found");
 }
@@ -359,6 +372,7 @@ fn each_task_of_the_readme_is_answered_by_a_command_at_the_top() {
     let link = regex::Regex::new(r"\]\((docs/[a-z-]+\.md)").unwrap();
     let mut problems = Vec::new();
     let mut checked_count = 0;
+
     for row in rows {
         let page = &link.captures(row).unwrap()[1];
         checked_count += 1;
@@ -368,6 +382,7 @@ fn each_task_of_the_readme_is_answered_by_a_command_at_the_top() {
             problems.push(format!("{row}: no command in the first ten lines"));
         }
     }
+
     assert_no_problems(&problems, "questions have no quick answer");
     assert!(checked_count > 10, "only {checked_count} questions were found");
 }
@@ -415,6 +430,7 @@ fn messages_explained_in_the_manual_exist_in_the_source() {
             }
         }
     }
+
     assert_no_problems(&problems, "messages are explained that nothing prints");
     assert!(checked_count > 30, "only {checked_count} messages were found");
 }
@@ -470,6 +486,7 @@ fn pages_and_topics_named_in_the_source_exist() {
     for root in ["src", "crates", "playbooks", "scripts", "bench", "inventory", "monitoring"] {
         page::collect_files(Path::new(root), &mut files);
     }
+
     files.push(PathBuf::from("Makefile"));
     for file in files {
         let Ok(text) = fs::read_to_string(&file) else { continue };

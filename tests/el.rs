@@ -73,6 +73,7 @@ impl SignedRpmRepositories {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("el");
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).unwrap();
+
         // The path of gpg-agent's socket must be short, so it cannot be under the target directory.
         let keys = tempfile::Builder::new().prefix("mfsctl-el").tempdir_in("/tmp").unwrap();
         let home = keys.path();
@@ -90,6 +91,7 @@ impl SignedRpmRepositories {
                 "never",
             ]));
         }
+
         let key = |user_id: &str| {
             let export = run_checked(
                 Command::new(find_tool("gpg"))
@@ -101,6 +103,7 @@ impl SignedRpmRepositories {
         let strangers_key = key("stranger@example.invalid");
         let key = key("lab@example.invalid");
         let repositories = Self { dir, gnupg: home.to_owned(), key, untrusted_key: strangers_key };
+
         for (name, version) in [
             ("moosefs-chunkserver", "3.0.97"),
             ("moosefs-chunkserver", "4.57.7"),
@@ -108,6 +111,7 @@ impl SignedRpmRepositories {
         ] {
             repositories.build_signed_package("repo", name, version, "lab");
         }
+
         repositories.build_signed_package("newer", "moosefs-chunkserver", "3.0.118", "lab");
         repositories.build_signed_package("newer", "moosefs-chunkserver", "4.60.0", "lab");
         repositories.build_signed_package("strange", "moosefs-chunkserver", "3.0.97", "stranger");
@@ -142,6 +146,7 @@ impl SignedRpmRepositories {
              stand-in\n\
              %files\n"
         );
+
         fs::write(&spec, text).unwrap();
         let out = top.join(repo);
         let define = |key: &str, value: &Path| format!("{key} {}", value.display());
@@ -157,6 +162,7 @@ impl SignedRpmRepositories {
                 ])
                 .arg(&spec),
         );
+
         let file = out.join(format!("noarch/{name}-{version}-1.rhsystemd.noarch.rpm"));
         let signer = format!("_gpg_name {signer}@example.invalid");
         let gpg = define("__gpg", &find_tool("gpg"));
@@ -205,6 +211,7 @@ impl RpmInstallRoot {
             disk.lvm = None;
             disk.fs = "xfs".into();
         }
+
         let root = tempfile::Builder::new().prefix("mfsctl-el-root").tempdir_in("/tmp").unwrap();
         let host =
             Self { root, cluster, state: ClusterState::new(), options: RunOptions::default() };
@@ -261,6 +268,7 @@ impl RpmInstallRoot {
             });
             facts.files.insert(path, fact.unwrap_or(FileFact::Missing));
         }
+
         facts.system.os = system::OsRelease {
             id: "rocky".into(),
             like: "rhel".into(),
@@ -269,6 +277,7 @@ impl RpmInstallRoot {
         };
         facts.system.free_root = 1 << 40;
         facts.system.free_var = 1 << 40;
+
         // Only the shims are in the path, so no dpkg is found, as on Enterprise Linux. Debian's rpm
         // macros call these two programs.
         for helper in ["bash", "id"] {
@@ -277,6 +286,7 @@ impl RpmInstallRoot {
                 std::os::unix::fs::symlink(which::which(helper).unwrap(), link).unwrap();
             }
         }
+
         let script =
             package::package_probe(&layout::storage::surveyed_packages(&self.cluster, node)).script;
         let out = Command::new("/bin/sh")
@@ -327,6 +337,7 @@ impl RpmInstallRoot {
                 let argv: Vec<String> = command.argv.iter().map(map_path).collect();
                 let path =
                     format!("{}:{}", self.path("/shim").display(), std::env::var("PATH").unwrap());
+
                 // With `env`, the program itself is looked up among the shims first, too.
                 let mut child = Command::new("/usr/bin/env")
                     .args(&argv)
@@ -535,6 +546,7 @@ fn a_rotated_key_of_the_official_repository_is_fetched_again() {
             host.path("/new-key").display()
         ),
     );
+
     let StepOutcome::Actions(actions) = host.plan_step("packages") else {
         panic!("nothing is missing")
     };
@@ -544,6 +556,7 @@ fn a_rotated_key_of_the_official_repository_is_fetched_again() {
         .replace("/etc/", &format!("{}/", host.path("/etc").display()));
     let install = HostAction::run("install", command.argv.clone()).with_stdin(script);
     assert!(!host.run_action(&install).status.success(), "a mirror's key comes from the inventory");
+
     fs::rename(host.path(layout::storage::YUM_REPO), host.path(layout::storage::YUM_OFFICIAL))
         .unwrap();
     let out = host.run_action(&install);

@@ -157,6 +157,7 @@ fn a_stage_waits_for_the_stages_it_names_and_no_longer() {
         .fake
         .host("node1")
         .on_command("do a", reply_after_command(&fixture.fake, "node3", "do c"));
+
     let stages =
         vec![make_stage("a", &[], &[]), make_stage("b", &["a"], &[]), make_stage("c", &[], &[])];
     let results = fixture.run_plan(&make_plan(
@@ -167,10 +168,12 @@ fn a_stage_waits_for_the_stages_it_names_and_no_longer() {
             make_host_plan("node3", &["c"]),
         ],
     ));
+
     assert!(
         results.values().all(|r| r.stopped.is_none() && r.done.len() == 1),
         "c waits for nobody: {results:?}"
     );
+
     let order: Vec<String> =
         fixture.completed_actions().into_iter().filter(|title| title != "do c").collect();
     assert_eq!(order, ["do a", "do b"]);
@@ -260,17 +263,20 @@ fn steps_that_need_no_other_host_are_done_before_the_stage_waits() {
         .fake
         .host("node1")
         .on_command("do a", reply_after_command(&fixture.fake, "node2", "do b"));
+
     let mut waits = make_host_plan("node2", &["b"]);
     let mount = PlannedStep {
         name: "mount",
         outcome: StepOutcome::Actions(vec![HostAction::run("mount", ["mount"])]),
     };
     waits.stages[0].steps.push(mount);
+
     let b = PlaybookStage { wait_before: Some("mount".to_owned()), ..make_stage("b", &["a"], &[]) };
     fixture.run_plan(&make_plan(
         vec![make_stage("a", &[], &[]), b],
         vec![make_host_plan("node1", &["a"]), waits],
     ));
+
     let order = fixture.completed_actions();
     assert_eq!((order.len(), order.last().map(String::as_str)), (3, Some("mount")), "{order:?}");
 }
@@ -286,6 +292,7 @@ fn the_files_of_a_step_are_written_by_one_command_and_reported_separately() {
             cleared_markers: Vec::new(),
         }
     };
+
     let actions = vec![file("a"), file("b"), file("c"), HostAction::run("reload", ["reload"])];
     let mut one = make_host_plan("node1", &["a"]);
     one.stages[0].steps = vec![PlannedStep { name: "x", outcome: StepOutcome::Actions(actions) }];
@@ -294,10 +301,12 @@ fn the_files_of_a_step_are_written_by_one_command_and_reported_separately() {
     let results = fixture.run_plan(&one);
     assert_eq!((fixture.commands_sent_to("node1").len(), results["node1"].done.len()), (2, 4));
     assert_eq!(fixture.fake.host("node1").requests()[0].stdin, b"a\nb\nc\n");
+
     let stderr = "disk full\nmfsctl: files in place before that: 1\n";
     fixture.fake.host("node1").on_command("mfsctl-write", FakeReply::exit(1, stderr));
     let stopped = fixture.run_plan(&one).remove("node1").unwrap();
     assert_eq!(stopped.done, [("a".to_owned(), "write a".to_owned())]);
+
     let stop = stopped.stopped.unwrap();
     assert_eq!(
         (
@@ -323,6 +332,7 @@ fn one_dead_host_stops_what_depends_on_it_and_nothing_else() {
             make_host_plan("node3", &["c"]),
         ],
     ));
+
     assert_eq!(stop_kind(&results, "node1"), Some(StopKind::Failed));
     assert_eq!(stop_kind(&results, "node2"), Some(StopKind::Blocked));
     let reason = &results["node2"].stopped.as_ref().unwrap().reason;
@@ -406,6 +416,7 @@ fn serialized_actions_continue_if_another_hosts_failure_is_harmless() {
             host.stages[0].steps[0].outcome = StepOutcome::Actions(vec![action]);
             host
         };
+
         let results = fixture.run_plan(&make_plan(
             vec![make_stage("turn", &[], &[])],
             vec![despite("node1"), despite("node2"), serialized_host_plan("node3")],
@@ -451,10 +462,12 @@ fn after_any_goes_on_when_one_of_many_succeeded() {
             make_host_plan("node6", &["clients"]),
         ],
     ));
+
     assert_eq!(
         (stop_kind(&results, "node3"), stop_kind(&results, "node6")),
         (Some(StopKind::Failed), None)
     );
+
     let results = fixture.run_plan(&make_plan(
         stages(),
         vec![make_host_plan("node3", &["cs"]), make_host_plan("node6", &["clients"])],
@@ -509,6 +522,7 @@ fn an_interruption_stops_waiting_hosts() {
             remote::fake::fake_output(remote::CommandExit::Code(0), Vec::new(), Vec::new())
         }),
     );
+
     let stages = vec![make_stage("a", &[], &[]), make_stage("b", &["a"], &[])];
     let results = fixture.run_plan(&make_plan(
         stages,
@@ -576,6 +590,7 @@ fn the_jobs_limit_holds() {
             }),
         );
     }
+
     let mut fleet = fixture.fleet(3);
     let hosts: Vec<HostPlan> =
         (1..=8).map(|n| make_host_plan(&format!("node{n}"), &["a"])).collect();
@@ -604,6 +619,7 @@ fn a_host_that_waits_for_a_free_job_gets_keepalives() {
         assert!(results.values().all(|r| r.stopped.is_none() && r.done.len() == 1), "{results:?}");
         ["node1", "node2"].map(|node| fixture.fake.host(node).keepalive_count())
     };
+
     let before = run("connect");
     // Each command lasts until the other host has received a keepalive.
     for (node, other, had) in [("node1", "node2", before[1]), ("node2", "node1", before[0])] {
@@ -613,6 +629,7 @@ fn a_host_that_waits_for_a_free_job_gets_keepalives() {
             .host(node)
             .on_command("do slow", reply_when(move || other.keepalive_count() > had));
     }
+
     let after = run("slow");
     // One host gets keepalives while it waits, and the other one after it has finished.
     assert!(after[0] > before[0] && after[1] > before[1], "{before:?} {after:?}");
@@ -631,6 +648,7 @@ fn switchover_like_plan() -> ClusterPlan {
     give.undo = vec!["x".to_owned()];
     take.undo = vec!["x".to_owned()];
     take.commit = Some("commit".to_owned());
+
     let on = |node: &str, id: &str, steps: Vec<PlannedStep>, undo: Vec<PlannedStep>| HostPlan {
         node: node.to_owned(),
         unknown: None,
@@ -656,6 +674,7 @@ fn a_failure_before_the_point_of_no_return_is_undone_last_stage_first() {
     let mut fleet = fixture.fleet(32);
     let results = run::execute_plan(&plan, &mut fleet, &fixture.interrupt, &|_| {});
     assert!(!results["node2"].committed);
+
     // An interruption does not stop the undo.
     fixture.interrupt.request();
     let order = Mutex::new(Vec::new());
@@ -710,10 +729,12 @@ fn without_the_operator_lock_only_an_undo_runs() {
         transport.send_line("end").unwrap();
         fixture.commands_sent_to("node1").len()
     };
+
     let before = lock_ends(&mut fleet);
     let undone = run::roll_back_plan(&plan, &results, &mut fleet, &|_| {});
     assert_eq!(undone["node1"].done, [("undo give".to_owned(), "do keep".to_owned())]);
     assert_eq!(lock_ends(&mut fleet), before + 1);
+
     let results = run::execute_plan(&plan, &mut fleet, &fixture.interrupt, &|_| {});
     assert_eq!(
         (stop_kind(&results, "node1"), fixture.commands_sent_to("node1").len()),
@@ -732,6 +753,7 @@ fn a_held_lock_names_its_holder() {
         Err(LockError::Busy { holder, .. }) => assert!(holder.contains("anna@desk")),
         other => unreachable!("{other:?}"),
     }
+
     fake.host("node2").set_hold_result(Ok("bash: flock: not found".to_owned()));
     let mut transport = fake
         .connect(&ConnectionTarget { name: "node2".to_owned(), ..ConnectionTarget::default() })
@@ -754,6 +776,7 @@ fn locks_are_taken_in_order_until_the_first_refusal() {
     fake.host("node1").set_hold_result(Ok("held".to_owned()));
     fake.host("node2").set_hold_result(Ok("held".to_owned()));
     assert_eq!(take(&fake).held, ["node1", "node2"]);
+
     fake.host("node1").set_hold_result(Ok("busy anna@desk".to_owned()));
     let turn = take(&fake);
     assert!(
@@ -761,15 +784,18 @@ fn locks_are_taken_in_order_until_the_first_refusal() {
         "{:?}",
         turn.refused
     );
+
     fake.host("node1").set_hold_result(Err(RemoteError::Settings {
         node: "node1".to_owned(),
         reason: "MaxSessions".to_owned(),
     }));
+
     let turn = take(&fake);
     assert!(
         turn.held.is_empty() && matches!(turn.refused, Some(LockError::Remote(_))),
         "it lives, and would be changed without a lock"
     );
+
     fake.host("node1").set_down(no_route_error());
     let turn = take(&fake);
     assert_eq!(
@@ -794,6 +820,7 @@ fn the_lock_is_taken_again_after_a_reconnect() {
         slot.connect(&fake, node1).unwrap().send_line("journal {}").is_ok(),
         "the new connection has no lock"
     );
+
     slot.close();
     fake.host("node1").set_hold_result(Ok("busy anna@desk".to_owned()));
     let error = slot.connect(&fake, node1).err().map(|e| e.to_string()).unwrap_or_default();
@@ -812,6 +839,7 @@ fn a_survey_is_repeated_if_another_operator_may_have_held_the_lock() {
                 FakeReply::from_fn(|request| LocalTransport::new("here").run(request).unwrap());
             fake.host(name).set_default_reply(here);
         }
+
         fake.host("node1").set_hold_result(Ok(free.to_owned()));
         fake.host("node2").set_hold_result(Ok("held 4000".to_owned()));
         let locks = OperatorLocks::new("me", vec!["node1", "node2"]);
@@ -822,6 +850,7 @@ fn a_survey_is_repeated_if_another_operator_may_have_held_the_lock() {
             state.values().filter_map(|facts| facts.as_ref().err()).collect::<Vec<_>>()
         );
         assert_eq!(locks.into_progress().held, ["node1", "node2"]);
+
         for name in &all {
             assert_eq!(fake.host(name).commands().len(), surveys, "{name} after {free:?}");
         }
@@ -876,6 +905,7 @@ fn notes_of_a_plan_that_was_not_shown_are_returned() {
         job.plan = plan;
         converge::converge_cluster(job, &mut fleet, &fixture.interrupt, &|_| {}).unwrap()
     };
+
     assert_eq!(run(noted(Vec::new())).notes, ["too old"], "an empty plan is not shown");
     let done = run(noted(vec![make_host_plan("node1", &["a"])]));
     assert_eq!(
@@ -883,6 +913,7 @@ fn notes_of_a_plan_that_was_not_shown_are_returned() {
         (0, 1),
         "it was shown with what is done"
     );
+
     let unseen = done.hosts["node1"].stopped.as_ref().map(|s| s.reason.clone()).unwrap_or_default();
     assert!(
         unseen.starts_with("the node was changed, but could not be checked afterwards"),

@@ -35,6 +35,7 @@ fn check_counts_nodes_and_reports_unreadable_secrets() {
         (status, out.as_str(), stderr.as_str()),
         (0, "ok: 8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)\n", "")
     );
+
     let (status, out, stderr) = run_mfsctl(directory.path(), "inventory check");
     assert_eq!((status, out.as_str()), (2, ""));
     assert!(
@@ -80,6 +81,7 @@ fn show_masks_secrets() {
         ] {
             assert!(!out.contains(secret), "{format} shows {secret}");
         }
+
         assert!(
             out.contains("http://********@10.0.0.1/debian")
                 && out.contains("node8")
@@ -87,6 +89,7 @@ fn show_masks_secrets() {
             "{out}"
         );
     }
+
     let (_, out, _) = run_mfsctl(directory.path(), "inventory show --node node3");
     assert!(out.starts_with("name: node3\naddress: 172.16.0.43\n"), "{out}");
     let (status, _, stderr) = run_mfsctl(directory.path(), "inventory show --node node9");
@@ -105,21 +108,25 @@ fn init_writes_a_private_file_and_never_overwrites_it() {
     let file = directory.path().join("inventory.yaml");
     let text = std::fs::read_to_string(&file).unwrap();
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+
     let (status, out, stderr) = run_mfsctl(directory.path(), "inventory check");
     assert_eq!(
         (status, out.as_str(), stderr.as_str()),
         (0, "ok: 8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)\n", "")
     );
+
     let admin: Vec<&str> = text.lines().filter(|l| l.ends_with("admin]}")).collect();
     assert_eq!(
         admin,
         ["  - {network: 172.16.0.11, path: /, options: [rw, alldirs, maproot=0, admin]}"],
         "quotas can be set at once"
     );
+
     let (status, _, stderr) = run_mfsctl(directory.path(), "inventory init");
     assert_eq!(status, 2);
     assert!(stderr.contains("inventory.yaml already exists and was not changed"), "{stderr}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+
     run_mfsctl(directory.path(), "-i second.yaml inventory init");
     let secrets = |text: &str| {
         text.lines()
@@ -156,11 +163,13 @@ fn init_takes_nodes_from_flags() {
                  --clients f=10.0.0.16";
     let (status, _, stderr) = run_mfsctl(directory.path(), words);
     assert_eq!(status, 0, "{stderr}");
+
     let (_, out, stderr) = run_mfsctl(directory.path(), "-i prod.yaml inventory check");
     assert_eq!(
         (out.as_str(), stderr.as_str()),
         ("ok: 6 nodes (2 masters, 2 metaloggers, 3 chunkservers, 1 client)\n", "")
     );
+
     for wrong in [
         "--vip 10.0.0.10",
         "--masters a=10.0.0.11",
@@ -180,6 +189,7 @@ fn init_takes_nodes_from_flags() {
         assert_eq!(status, 2, "{wrong}: {stderr}");
         assert!(!directory.path().join("wrong.yaml").exists(), "{wrong}");
     }
+
     let (status, _, stderr) = run_mfsctl(directory.path(), "-i nodir/x.yaml inventory init");
     assert!(status == 1 && stderr.contains("hint: its directory must exist"), "{stderr}");
     let incomplete =
@@ -269,6 +279,7 @@ fn schema_violations(
             location,
         );
     }
+
     if let Some(any) = schema["anyOf"].as_array() {
         let all: Vec<_> = any.iter().map(|s| schema_violations(root, s, value, location)).collect();
         return if all.iter().any(Vec::is_empty) { Vec::new() } else { all.concat() };
@@ -280,6 +291,7 @@ fn schema_violations(
             vec![format!("{location}: {value} is none of {words:?}")]
         };
     }
+
     let kind = match value {
         Value::Object(_) => "object",
         Value::Array(_) => "array",
@@ -289,6 +301,7 @@ fn schema_violations(
         _ => "string",
     };
     let allowed = schema["type"].to_string();
+
     if !(allowed.contains(kind) || kind == "integer" && allowed.contains("number")) {
         return vec![format!("{location}: {kind} where {allowed} belongs")];
     }
@@ -334,6 +347,7 @@ fn an_invalid_tenant_command_leaves_the_inventory_unchanged() {
     for secret in ["drbd", "auth", "witness"] {
         std::fs::write(directory.path().join("secrets").join(secret), "a-secret-word").unwrap();
     }
+
     let minimal = std::fs::read_to_string(example_path("minimal.yaml")).unwrap();
     let flow = minimal.replace("nodes:\n", "tenants: [{name: a}]\nnodes:\n");
     for (text, words, expected) in [
@@ -476,6 +490,7 @@ fn an_import_reports_what_it_skips_and_a_dry_run_writes_nothing() {
             && stderr.contains("left out: ansible_become_pass, ansible_host;"),
         "{stdout}{stderr}"
     );
+
     let (stdout, stderr) = init_from(
         "127.0.0.1 localhost\n\
          255.255.255.255 broadcasthost\n\

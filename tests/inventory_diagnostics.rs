@@ -29,6 +29,7 @@ fn parse_and_format_diagnostics(
         secret_resolver: Some(&workstation),
         readable_file: is_readable_by_others.then_some(path),
     };
+
     let result = inventory::parse_inventory(&[SourceText { name: name.to_owned(), text }], &around);
     let format_all =
         |list: &[Diagnostic]| list.iter().map(|d| format!("{d}\n")).collect::<String>();
@@ -50,21 +51,25 @@ fn assert_fixture_diagnostics(directory: &str, should_load: bool) {
         if path.extension().is_none_or(|e| e != "yaml") {
             continue;
         }
+
         count += 1;
         let name = path.file_name().unwrap().to_str().unwrap();
         let (loaded, text) =
             parse_and_format_diagnostics(name, std::fs::read_to_string(&path).unwrap(), false);
         assert_eq!(loaded, should_load, "{name}: {text}");
         assert!(!text.contains("s3cret"), "{name} shows a secret: {text}");
+
         let expected_path = path.with_extension("txt");
         if std::env::var_os("MFSCTL_UPDATE_FIXTURES").is_some() {
             std::fs::write(&expected_path, &text).unwrap();
         }
+
         let expected = std::fs::read_to_string(&expected_path).unwrap_or_default();
         if text != expected || text.is_empty() {
             differing.push(format!("{name}: wanted\n{expected}\nsaid\n{text}"));
         }
     }
+
     assert!(count > 2, "no fixtures in {}", directory.display());
     assert!(differing.is_empty(), "{}", differing.join("\n\n"));
 }
@@ -106,6 +111,7 @@ fn no_typo_reveals_a_secret() {
                 exports:\n  - {path: /, password: s3cret-exp}\n\
                 nodes:\n  a:\n    ssh:\n      sudo_password: s3cret-sudo\n    address: \
                 172.16.0.41\n";
+
     let characters: Vec<char> = text.chars().collect();
     let whole = |part: &[char]| part.iter().collect::<String>();
     let mut tried = 0;
@@ -127,6 +133,7 @@ fn no_typo_reveals_a_secret() {
             }
         }
     }
+
     assert!(tried > 5000);
     assert!(leaks.is_empty(), "{} of {tried}: {}", leaks.len(), leaks[0]);
 }

@@ -35,6 +35,7 @@ fn import(file: &Path, with_ansible: bool) -> String {
         .env_clear()
         .env("HOME", home.path())
         .envs(std::env::vars().filter(|(name, _)| with_ansible && name == "PATH"));
+
     let output = command.output().unwrap();
     format!(
         "exit {}\n{}",
@@ -101,6 +102,7 @@ fn files_from_reports_are_read_correctly_with_and_without_ansible() {
             ],
         ),
     ];
+
     for (name, expected) in cases {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/import").join(name);
         [false, true]
@@ -159,6 +161,7 @@ fn everything_in_a_file_is_used_or_named() {
         ("[a]\nh\n[a:children]\nb\n[b:children]\na\n", &["contain each other"]),
         ("all:\n  hosts:\n    - a\n", &["hosts:3: this is not a mapping"]),
     ];
+
     let directory = tempfile::tempdir().unwrap();
     for (text, expected) in cases {
         fs::write(directory.path().join("hosts"), text).unwrap();
@@ -181,6 +184,7 @@ fn both_readers_agree_on_generated_inventories() {
         };
         let file = directory.path().join("hosts");
         fs::write(&file, &text).unwrap();
+
         let paths = [
             "group_vars/all.yml",
             "group_vars/zurich",
@@ -196,6 +200,7 @@ fn both_readers_agree_on_generated_inventories() {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, generate_variables(&mut rng).to_string()).unwrap();
         }
+
         let own = import(&file, false);
         let ansible = import(&file, true);
         assert!(
@@ -235,6 +240,7 @@ fn generate_groups(rng: &mut StdRng) -> Value {
             group["hosts"][pattern] =
                 if rng.random_bool(0.3) { generate_variables(rng) } else { Value::Null };
         }
+
         for child in names[..index].iter().filter(|_| rng.random_bool(0.25)) {
             group["children"][child] = Value::Null;
         }
@@ -243,6 +249,7 @@ fn generate_groups(rng: &mut StdRng) -> Value {
         }
         groups.push((name, group));
     }
+
     groups.shuffle(rng);
     groups.into_iter().collect()
 }
@@ -263,6 +270,7 @@ fn render_ini(groups: &Value, rng: &mut StdRng) -> String {
                 entries(&variables).into_iter().map(|variable| assign(variable, "=")).collect();
             text += &format!("  {pattern}\t{}{comment}\n", words.join(" "));
         }
+
         text += &format!("[{name}:children]\n");
         text.extend(entries(&group["children"]).keys().map(|child| format!("{child}{comment}\n")));
         text += &format!("[{name}:vars]\n");

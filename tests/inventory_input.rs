@@ -53,6 +53,7 @@ fn other_encodings_give_the_same_cluster() {
     let plain = load(EXAMPLE.as_bytes()).unwrap();
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let swapped = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>();
+
     for bytes in [
         wide(&format!("\u{feff}{EXAMPLE}")),
         wide(EXAMPLE),
@@ -62,6 +63,7 @@ fn other_encodings_give_the_same_cluster() {
     ] {
         assert_eq!(load(&bytes).unwrap(), plain);
     }
+
     let gbk = [b"# ".as_slice(), &[0xbc, 0xaf, 0xc8, 0xba], b"\n", EXAMPLE.as_bytes()].concat();
     let diagnostics = load(&gbk).unwrap_err()[0].to_string();
     assert!(
@@ -89,6 +91,7 @@ fn confusable_characters_are_reported_first_and_with_their_line() {
             "{new:?}: {diagnostics}"
         );
     }
+
     // Here the following line is the first that cannot be parsed.
     let diagnostics =
         parse_inventory(&example_with("masters:\n  disk", "masters:\n\u{a0} \u{a0} disk"))
@@ -98,16 +101,19 @@ fn confusable_characters_are_reported_first_and_with_their_line() {
         diagnostics.starts_with(&place) && diagnostics.lines().next().unwrap().contains("(U+00A0)"),
         "{diagnostics}"
     );
+
     let diagnostics =
         parse_inventory(&example_with("address: 172.16.0.41, ", "address: 172.16.0.41， "))
             .unwrap_err();
     assert!(diagnostics.contains("'，' is not ','"), "{diagnostics}");
+
     // A crash leaves NUL bytes at the end of a file.
     let diagnostics = parse_inventory(&format!("{EXAMPLE}\0\0")).unwrap_err();
     assert!(
         diagnostics.contains("an invisible character (U+0000)") && !diagnostics.contains("tabs"),
         "{diagnostics}"
     );
+
     // In quoted strings and in comments these characters are allowed.
     assert!(parse_inventory(&example_with("\nname: ", "\n# 名：集群，\nname: ")).is_ok());
 }
@@ -228,6 +234,7 @@ fn sizes_and_rates_need_their_unit() {
         diagnostics.contains("masters size has no unit: \"60\"\n  hint: write 60GiB or 60MiB"),
         "{diagnostics}"
     );
+
     let bytes = parse_inventory(&base.replace("size: 60", "size: 64424509440")).unwrap();
     let master = bytes.cluster.nodes.iter().find_map(|n| n.storage.clone()).unwrap();
     assert_eq!(master.size, Some(60 << 30));
@@ -236,12 +243,14 @@ fn sizes_and_rates_need_their_unit() {
         "{:?}",
         bytes.warnings
     );
+
     let diagnostics =
         parse_inventory(&example_with("drbd:\n", "drbd:\n  resync_rate: 400MB\n")).unwrap_err();
     assert!(
         diagnostics.contains("unsafe resync_rate \"400MB\"\n  hint: write a rate with its unit"),
         "{diagnostics}"
     );
+
     let disk = |limit: &str| {
         parse_inventory(&example_with(
             "\nnodes:\n",
@@ -252,11 +261,13 @@ fn sizes_and_rates_need_their_unit() {
             ),
         ))
     };
+
     for limit in ["50", "1e-3", "+0.5"] {
         assert!(disk(limit).unwrap_err().contains("write a size with its unit"), "{limit}");
     }
     assert!(disk("50GiB").unwrap().warnings.is_empty());
     assert!(disk("107374182400B").is_ok());
+
     for limit in ["0.9", "-5"] {
         assert!(
             disk(limit).unwrap().warnings[0].message.contains("has no effect"),
@@ -329,6 +340,7 @@ fn ambiguous_numbers_cause_a_warning() {
             "{line}: {warnings:?}"
         );
     }
+
     assert!(tenant("mode: 493").unwrap_err().contains("write 0755"));
     for line in [
         "mode: 0750",
@@ -370,10 +382,12 @@ fn passwords_swallowed_by_yaml_syntax_cause_a_warning() {
             "moosefs auth is a template's placeholder for a missing value",
         ),
     ]);
+
     for empty in ["", " ~", " # not needed"] {
         let loaded = parse_inventory(&ssh(&format!("sudo_password:{empty}"))).unwrap();
         assert!(loaded.warnings.is_empty(), "{empty}: {:?}", loaded.warnings);
     }
+
     let diagnostics =
         parse_inventory(&example_with("auth: lab-auth-code", "auth: #s3cret")).unwrap_err();
     assert!(
@@ -442,6 +456,7 @@ fn misleading_values_of_earlier_inventories_cause_only_a_warning() {
             "33554432 would be bytes (32 MiB)",
         ),
     ]);
+
     let long = parse_inventory(&example_with_tenant_line("trashtime: 3650d")).unwrap();
     assert_eq!(long.cluster.tenants[0].trashtime, Some(65_535 * 3600));
 }
@@ -495,6 +510,7 @@ fn parse_time_is_roughly_linear_in_the_number_of_nodes() {
         );
         thread_cpu_nanos() - begun
     };
+
     time(1000);
     let small = time(1000);
     let big = time(10_000);
@@ -521,6 +537,7 @@ fn the_number_and_length_of_errors_are_limited() {
     .unwrap_err();
     let errors = diagnostics.lines().filter(|l| l.starts_with("i.yaml:")).count();
     assert!(errors == 301 && diagnostics.contains("more errors are not listed"), "{errors}");
+
     let long =
         parse_inventory(&example_with("\nname: ", &format!("\nname: {}", "é".repeat(100_000))))
             .unwrap_err();
@@ -602,6 +619,7 @@ fn hosts_accept_the_syntax_of_ssh() {
             "{host}"
         );
     }
+
     assert!(
         parse_inventory(&example_with("\nmasters:\n", "\nssh: {host: a b}\nmasters:\n"))
             .unwrap_err()
@@ -630,6 +648,7 @@ fn files_of_other_formats_get_a_single_error() {
             "{diagnostics}"
         );
     }
+
     for ours in ["name: lab\nvip 10.0.0.1\n", "vip：10.0.0.1\n", "nods:\n  a: {}\n"] {
         assert!(
             !["not an inventory", "not an mfsctl inventory"].iter().any(|text| parse_inventory(

@@ -26,6 +26,7 @@ fn check_parse_result(texts: &[&str]) -> Result<(), TestCaseError> {
         secret_resolver: None,
         readable_file: None,
     };
+
     if let Err(errors) = inventory::parse_inventory(&texts, &around) {
         prop_assert!(errors.iter().any(|e| !e.warning), "refused without an error");
         // A confusable character is reported before everything else on its line, so columns are not

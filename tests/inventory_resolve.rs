@@ -103,12 +103,14 @@ fn nodes_override_groups_which_override_cluster_defaults() {
         node("node1").chunkserver.is_empty() && node("node3").metalogger.is_empty(),
         "settings of roles a node does not have"
     );
+
     let disks =
         |name: &str| node(name).disks.iter().map(|d| d.path.clone()).collect::<Vec<_>>().join(" ");
     assert_eq!(
         ["node5", "node3", "node4", "node1"].map(disks),
         ["/mnt/mfs1", "/mnt/rack1", "/mnt/own", ""]
     );
+
     let own = &node("node4").disks[0];
     assert_eq!((own.limit.as_deref(), own.mark, own.fs.as_str()), (Some("0.9"), Some('*'), "ext4"));
     assert_eq!(own.lvm, Some(("vg".to_owned(), "lv".to_owned())));
@@ -119,6 +121,7 @@ fn nodes_override_groups_which_override_cluster_defaults() {
     );
     assert_eq!(ssh.identities, [PathBuf::from("/conf/keys/fast")]);
     assert_eq!(node("node5").ssh.identities, [PathBuf::from("/home/op/.ssh/cluster")]);
+
     let storage = |name: &str| node(name).storage.clone().unwrap();
     assert_eq!(
         (storage("node1").disk, storage("node2").disk, storage("node2").size),
@@ -142,6 +145,7 @@ fn tenants_become_exports_and_mounts() {
             format!("{} {} {} {}", e.network, e.path, e.options.join(","), e.password.is_some())
         })
         .collect();
+
     // The general lines come first, because the master prefers a later line with a password or a
     // longer path.
     assert_eq!(
@@ -153,6 +157,7 @@ fn tenants_become_exports_and_mounts() {
             "* /x/t2 ro false"
         ]
     );
+
     let mounts = |name: &str| -> Vec<String> {
         let list = &cluster.node(name).unwrap().mounts;
         list.iter()
@@ -246,6 +251,7 @@ fn an_overlay_replaces_ssh_and_repositories_and_merges_the_rest() {
         (ssh.user.as_deref(), ssh.port, &ssh.jump, ssh.netns.as_deref()),
         (Some("lab"), None, &None, Some(Path::new("/run/netns/lab")))
     );
+
     let MooseFsSource::Mirror(mirror) = &cluster.repositories.moosefs else {
         panic!("{:?}", cluster.repositories)
     };
@@ -255,6 +261,7 @@ fn an_overlay_replaces_ssh_and_repositories_and_merges_the_rest() {
     );
     assert!(cluster.repositories.elrepo, "the inventory's own repositories do not shine through");
     assert_eq!((cluster.vip.address.to_string().as_str(), cluster.vip.prefix), ("172.16.0.48", 25));
+
     let storage = cluster.node("node2").unwrap().storage.clone().unwrap();
     assert_eq!((storage.disk.as_str(), storage.size), ("/dev/vdb", None));
 }
@@ -272,6 +279,7 @@ fn errors_of_an_overlay_name_the_overlay() {
         ),
         "{errors}"
     );
+
     let errors = resolve_cluster(&[
         named_source("a.yaml", LAYERED_INVENTORY),
         named_source("lab.yaml", "ssh: [\n"),
@@ -290,6 +298,7 @@ fn secrets_come_from_files_commands_and_age() {
     let key = directory.path().join("identity.txt");
     std::fs::write(&key, age::secrecy::ExposeSecret::expose_secret(&identity.to_string())).unwrap();
     std::fs::write(directory.path().join("auth"), "from-file\n").unwrap();
+
     let load = |auth: &str, identities: &[PathBuf]| {
         std::fs::write(
             &inventory_file,
@@ -304,6 +313,7 @@ fn secrets_come_from_files_commands_and_age() {
             .map(|l| l.cluster.moosefs.auth.expose().to_owned())
             .map_err(format_errors)
     };
+
     assert_eq!(load("!file auth", &[]).unwrap(), "from-file");
     assert_eq!(load("!command \"cat auth\"", &[]).unwrap(), "from-file");
     let encrypted = format!("!age |\n{indented}");
@@ -311,6 +321,7 @@ fn secrets_come_from_files_commands_and_age() {
     assert!(load(&encrypted, &[]).unwrap_err().contains(
         "moosefs auth: no age identity to decrypt it with\n  hint: give --age-identity FILE"
     ));
+
     let saved = format!(
         "\u{feff}{} \r\n",
         age::secrecy::ExposeSecret::expose_secret(&identity.to_string())
@@ -321,6 +332,7 @@ fn secrets_come_from_files_commands_and_age() {
         "from-age",
         "as an editor saves it"
     );
+
     let other = directory.path().join("other.txt");
     std::fs::write(
         &other,
@@ -335,6 +347,7 @@ fn secrets_come_from_files_commands_and_age() {
     assert!(
         load("!age |\n    nonsense\n", &[key]).unwrap_err().contains("not an age-encrypted text")
     );
+
     let errors =
         load("!command \"sh -c 'echo from-file; echo locked >&2; exit 1'\"", &[]).unwrap_err();
     assert!(
@@ -390,6 +403,7 @@ fn plain_secrets_cause_a_warning_only_in_a_readable_file_that_is_no_draft() {
             );
         }
     }
+
     std::fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/inventory/lab.yaml"), &file).unwrap();
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
     let warnings = |draft| {

@@ -21,6 +21,7 @@ fn input_past_a_limit_is_refused_within_a_second_and_100_mb() {
         level('c', 'b'),
         level('d', 'c')
     );
+
     let variables = format!("[a]\nh[1:9000]\n[a:vars]\nansible_user={}\n", "x".repeat(100_000));
     let reason = "x".repeat(100_000);
     let cases: [(&str, &str, &str, &str); 14] = [
@@ -69,6 +70,7 @@ fn input_past_a_limit_is_refused_within_a_second_and_100_mb() {
         ("", "", &format!("stop --reason {reason}"), "1000 characters"),
         ("", "", &format!("maintenance on node3 --reason {reason}"), "1000 characters"),
     ];
+
     for (input, setup, command_line, limit) in cases {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("inventory.yaml"), include_str!("lab/inventories/small.yaml"))
@@ -77,12 +79,14 @@ fn input_past_a_limit_is_refused_within_a_second_and_100_mb() {
         assert!(
             Command::new("sh").args(["-ec", setup]).current_dir(&home).status().unwrap().success()
         );
+
         let mut command = Command::new("/usr/bin/timeout");
         command
             .args(["60", "prlimit"])
             .args(RESOURCE_LIMITS)
             .arg(assert_cmd::cargo::cargo_bin!("mfsctl"))
             .args(command_line.split(' '));
+
         let output = command
             .current_dir(&home)
             .env_clear()

@@ -94,6 +94,7 @@ fn real_directories_restore_to_the_expected_versions() {
         );
         assert_eq!(best.id, Some(METADATA_ID), "{name}");
     }
+
     // The metalogger of a new cluster has every change, but no metadata to begin from.
     let without = read_with_both(&fixture_dir("ml1.crash2"));
     assert_eq!(without.best_candidate(), None);
@@ -119,6 +120,7 @@ fn both_readers_detect_the_same_changelog_damage() {
         };
         (log, read.best_candidate().unwrap())
     };
+
     for (tail, kind) in [
         (&b"203: 17953424"[..], ChangelogTail::Torn),
         (b"203: 1795342444|WRITE(1)", ChangelogTail::Torn),
@@ -138,11 +140,13 @@ fn both_readers_detect_the_same_changelog_damage() {
         );
         assert_eq!((best.next_version, best.torn), (203, vec!["changelog.0.mfs".to_owned()]));
     }
+
     let (torn, best) = log(&whole[..whole.len() - 1]);
     assert_eq!(
         (torn.tail, torn.last.unwrap().id, best.next_version),
         (ChangelogTail::Torn, 201, 202)
     );
+
     let (gap, best) = log(&without_line(150));
     assert_eq!(
         (gap.gaps, gap.missing, best.next_version),
@@ -152,16 +156,19 @@ fn both_readers_detect_the_same_changelog_damage() {
         (best.contiguous, best.missing, best.last),
         (false, Some(ChangeRange { from: 150, to: 150 }), None)
     );
+
     let (inside, best) = log(&[&whole[..5300], b"\0\0\0", &whole[5303..]].concat());
     assert_eq!((inside.damaged, inside.gaps, inside.tail), (1, 1, ChangelogTail::Clean));
     assert_eq!(best.doubtful, ["changelog.0.mfs"]);
     let (twice, best) = log(&[&whole[..], &whole[..]].concat());
     assert_eq!((twice.disordered, twice.blocks.len(), twice.lines), (1, 2, 404));
     assert_eq!(best.doubtful, ["changelog.0.mfs"]);
+
     let (_, best) = log(&[&whole[..], &whole[..], b"203: 17"].concat());
     assert_eq!((best.doubtful.len(), best.torn.len()), (1, 1), "the end hides nothing before it");
     let (empty, best) = log(b"");
     assert_eq!((empty.first, empty.tail, best.next_version), (None, ChangelogTail::Clean, 125));
+
     let (long, _) =
         log(&with(format!("203: 1|WRITE({})\n204: 1|WRITE(1)\n", "x".repeat(200_100)).as_bytes()));
     assert_eq!((long.damaged, long.last.unwrap().id, long.gaps), (1, 204, 1));

@@ -206,6 +206,7 @@ fn a_mount_whose_master_is_gone_is_detached() {
     node.write_stub("stat", "#!/bin/sh\nkill -STOP $PPID\n/bin/sleep 5\nkill -CONT $PPID\n");
     node.write_stub("umount", "#!/bin/sh\n[ \"$1\" = -l ] && rm \"$STATE/listening\"\n");
     write_with_parents(&node.path("listening"), "");
+
     let script = ["mounted", "unmount"]
         .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
         .concat();
@@ -238,6 +239,7 @@ fn a_mount_kept_busy_by_an_nfs_export_is_reported() {
          /mnt/mfs2\t*(ro)\n",
     );
     node.write_stub("timeout", "#!/bin/sh\n");
+
     let script = ["mounted", "unmount"]
         .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
         .concat();
@@ -245,12 +247,14 @@ fn a_mount_kept_busy_by_an_nfs_export_is_reported() {
         script.replace("/proc/fs/nfs/exports", &node.path("exports").display().to_string());
     let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
     assert!(!output.status.success());
+
     let exports =
         |path: &str| format!("NFS exports {path}, until you run: systemctl stop nfs-server\n");
     let expected =
         ["/mnt/mfs is in use by:\n".to_owned(), exports("/mnt/mfs"), exports("/mnt/mfs/a b")]
             .concat();
     assert_eq!(String::from_utf8(output.stderr).unwrap(), expected);
+
     // The process that used the mount has ended meanwhile.
     write_with_parents(&node.path("exports"), "");
     let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
@@ -287,6 +291,7 @@ fn a_mount_that_systemd_wrongly_considers_mounted_is_started_again() {
          [ ! -e \"$STATE/asked\" ] || : >\"$STATE/listening\"\n\
          : >\"$STATE/asked\"\n",
     );
+
     let script = ["mounted", "mount"]
         .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
         .concat();
@@ -317,12 +322,14 @@ fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
              [ \"$1\" = -qsF ] || exec env PATH=/usr/bin:/bin grep \"$@\"\n\
              [ -e \"$STATE/listening\" ]\n",
         );
+
         let log = format!("#!/bin/sh\necho 'cl mfsmount[7]: mfsmaster register error: {reason}'\n");
         node.write_stub(
             "journalctl",
             &(log
                 + &"echo \"cl mfsmount[7]: can't stat my mountpoint (/mnt/mfs): EIO\"\n".repeat(3)),
         );
+
         let script = ["mounted", "mount"]
             .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
             .concat();
@@ -337,12 +344,14 @@ fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
         assert!(!output.status.success(), "{reason}");
         String::from_utf8(output.stderr).unwrap()
     };
+
     let old = mount_stderr("Operation not permitted", "stat");
     assert!(
         old.contains("refuses clients older than MooseFS 4.26") && !old.contains("does an export"),
         "{old}"
     );
     assert!(old.contains("mfsmount[7]: mfsmaster register error"), "{old}");
+
     // Without an export, mfsmount reports a size but fails every access inside the mount.
     for failing in ["stat", "df"] {
         let refused = mount_stderr("Permission denied", failing);
@@ -376,6 +385,7 @@ fn a_failed_remount_leaves_a_marker() {
         assert!(!command.output().unwrap().status.success());
         marker.exists()
     };
+
     assert!(!is_marked("exit 1"), "it was not mounted");
     write_with_parents(&node.path("listening"), "");
     assert!(!is_marked("exit 1"), "it is in use");
@@ -392,6 +402,7 @@ fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
     node.write_stub("modprobe", "#!/bin/sh\n");
     node.write_stub("systemctl", "#!/bin/sh\nexit 1\n");
     node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/listening\"\n");
+
     let point = node.path("mount").display().to_string();
     let write_mountinfo = |process: &str, lines: &[&str]| {
         let text: String = lines.iter().map(|line| [line, " - x x rw\n"].concat()).collect();
@@ -403,6 +414,7 @@ fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
         )
         .unwrap();
     };
+
     let script = ["mounted", "mount"]
         .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
         .concat();
@@ -418,10 +430,12 @@ fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
             .unwrap();
         (node.path("listening").exists(), String::from_utf8(output.stderr).unwrap())
     };
+
     let original_mount = format!("30 20 0:45 / {point} rw");
     write_mountinfo("self", &["20 1 8:1 / / rw", &original_mount, "31 20 0:45 /www /var/www rw"]);
     write_mountinfo("50", &["120 101 8:1 / / rw", &format!("130 120 0:45 / {point} rw")]);
     write_mountinfo("60", &["220 201 0:99 / / rw", "230 220 0:45 /www /data rw"]);
+
     let (stays, stderr) = remount();
     assert!(
         stays
@@ -430,11 +444,13 @@ fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
             && !stderr.contains("/proc/50"),
         "{stderr}"
     );
+
     write_with_parents(
         &node.path("proc/self/mountinfo"),
         &format!("20 1 8:1 / / rw - x x rw\n{original_mount} - x x rw\n"),
     );
     write_with_parents(&node.path("proc/60/mountinfo"), "220 201 0:99 / / rw - x x rw\n");
+
     let (stays, stderr) = remount();
     assert!(!stays, "{stderr}");
 }
@@ -455,6 +471,7 @@ fn a_module_for_another_kernel_asks_for_a_reboot() {
             .unwrap();
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
     };
+
     assert_eq!(load(), (false, "FATAL: Module drbd not found.\n".to_owned()), "no module at all");
     write_with_parents(&node.path("modules/3.10.0-1160.el7/extra/drbd84/drbd.ko"), "");
     write_with_parents(&node.path("modules/3.10.0-1160.el7/modules.builtin"), "");
@@ -466,11 +483,13 @@ fn a_module_for_another_kernel_asks_for_a_reboot() {
             ),
         "{stderr}"
     );
+
     write_with_parents(
         &node.path("modules/3.10.0-514.el7/kernel/drivers/block/drbd/drbd.ko.xz"),
         "",
     );
     assert_eq!(load().1.lines().count(), 1, "the running kernel has one: a reboot changes nothing");
+
     node.write_stub("modprobe", "#!/bin/sh\n");
     assert_eq!(load(), (true, String::new()));
 }
@@ -485,6 +504,7 @@ fn a_kernel_that_loads_no_more_modules_asks_for_a_reboot() {
          echo \"modprobe: ERROR: could not insert 'drbd': Operation not permitted\" >&2\n\
          exit 1\n",
     );
+
     let output = node
         .command("sh")
         .arg("playbooks/files/drbd-load.sh")
@@ -511,6 +531,7 @@ fn a_module_for_older_kernels_only_asks_for_no_reboot() {
     node.write_stub("uname", "#!/bin/sh\necho 6.1.0-40-amd64\n");
     node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
     node.write_stub("dkms", "#!/bin/sh\n");
+
     let load_stderr = || {
         let output = node
             .command("sh")
@@ -521,6 +542,7 @@ fn a_module_for_older_kernels_only_asks_for_no_reboot() {
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
+
     write_with_parents(&node.path("modules/6.1.0-9-amd64/updates/dkms/drbd.ko.xz"), "");
     write_with_parents(&node.path("modules/6.1.0-9-amd64/modules.builtin"), "");
     let older = load_stderr();
@@ -529,6 +551,7 @@ fn a_module_for_older_kernels_only_asks_for_no_reboot() {
         "{older}"
     );
     assert!(!older.contains("reboot this node"), "{older}");
+
     write_with_parents(&node.path("modules/6.1.0-41-amd64/updates/dkms/drbd.ko.xz"), "");
     write_with_parents(&node.path("modules/6.1.0-41-amd64/modules.builtin"), "");
     assert!(
@@ -545,6 +568,7 @@ fn booting_a_kernel_that_is_not_installed_is_never_advised() {
     node.write_stub("uname", "#!/bin/sh\necho 5.14.0-700.1.1.el9_9.x86_64\n");
     node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
     node.write_stub("grubby", "#!/bin/sh\n");
+
     let load_stderr = || {
         let output = node
             .command("sh")
@@ -555,6 +579,7 @@ fn booting_a_kernel_that_is_not_installed_is_never_advised() {
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
+
     write_with_parents(&node.path("modules/5.14.0-687.5.3.el9_8.x86_64/extra/drbd9x/drbd.ko"), "");
     let gone = load_stderr();
     assert!(
@@ -562,11 +587,13 @@ fn booting_a_kernel_that_is_not_installed_is_never_advised() {
             && !gone.contains("grubby"),
         "{gone}"
     );
+
     write_with_parents(
         &node.path("modules/5.14.0-687.10.1.el9_8.x86_64/weak-updates/drbd9x/drbd.ko"),
         "",
     );
     write_with_parents(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/modules.builtin"), "");
+
     let older = load_stderr();
     assert!(
         older.contains("`grubby --set-default /boot/vmlinuz-5.14.0-687.10.1.el9_8.x86_64`"),
@@ -601,6 +628,7 @@ fn a_module_in_another_package_is_named() {
             ),
         );
         node.write_stub("dpkg-query", &format!("#!/bin/sh\ncat <<'END'\n{installed}\nEND\n"));
+
         let output = node
             .command("sh")
             .arg("playbooks/files/drbd-load.sh")
@@ -614,6 +642,7 @@ fn a_module_in_another_package_is_named() {
             "{stderr}"
         );
     }
+
     // The kernel of KVM images and minimal images is built without DRBD.
     node.write_stub(
         "uname",
@@ -621,6 +650,7 @@ fn a_module_in_another_package_is_named() {
          [ \"$1\" != -r ] || exec echo 5.15.0-1050-kvm\n\
          echo '#55-Ubuntu SMP'\n",
     );
+
     let output = node
         .command("sh")
         .arg("playbooks/files/drbd-load.sh")
@@ -668,6 +698,7 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
     let from = node.path("volume");
     let to = node.path("volume/mfs");
     fs::create_dir_all(&to).unwrap();
+
     let names = ["metadata.mfs", "metadata.mfs.back.1", "changelog.0.mfs", "stats.mfs"];
     let script = join_scripts(&["examine.sh", "mfs-adopt-move.sh"]);
     let move_them = || {
@@ -678,22 +709,26 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
             .output()
             .unwrap()
     };
+
     assert!(!move_them().status.success(), "there are no metadata anywhere");
     // A copy that is already in the new directory is not the one that mfsmaster worked with.
     fs::write(to.join("metadata.mfs"), "an old copy").unwrap();
     names.iter().for_each(|name| fs::write(from.join(name), name).unwrap());
+
     // `stat` fails on a symbolic link to itself, as it does on a file on a failing disk.
     std::os::unix::fs::symlink("changelog.1.mfs", from.join("changelog.1.mfs")).unwrap();
     assert!(
         !move_them().status.success() && from.join("metadata.mfs").exists(),
         "a changelog would stay behind"
     );
+
     fs::remove_file(from.join("changelog.1.mfs")).unwrap();
     std::os::unix::fs::symlink("sessions.mfs", from.join("sessions.mfs")).unwrap();
     assert!(
         !move_them().status.success() && from.join("metadata.mfs").exists(),
         "the sessions would stay behind"
     );
+
     fs::remove_file(from.join("sessions.mfs")).unwrap();
     for _ in 0..2 {
         let output = move_them();
@@ -738,6 +773,7 @@ fn adopt_script_runner(node: &NodeScriptSandbox) -> impl Fn(&[&str]) -> (bool, S
         ("/proc/", "proc"),
         ("/sys/fs/cgroup", "sys"),
     ];
+
     let script = adopt_script().replace("PATH=/usr/sbin", &format!("PATH={root}/bin:/usr/sbin"));
     let script =
         places.iter().fold(script, |text, (from, to)| text.replace(from, &format!("{root}/{to}/")));
@@ -761,6 +797,7 @@ fn an_adoption_after_an_undo_starts_with_a_later_checkpoint() {
     node.write_stub("drbdadm", "#!/bin/sh\n");
     node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
     fs::write(node.path("unmounted"), "").unwrap();
+
     let adopt = adopt_script_runner(&node);
     let root = node.root.path().display().to_string();
     let checkpoint_when_adopted_at = |unix_time: u64| {
@@ -787,6 +824,7 @@ fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
     node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
     fs::remove_file(node.path("bin/grep")).unwrap();
     fs::write(node.path("unmounted"), "").unwrap();
+
     let adopt = adopt_script_runner(&node);
     let assert_fails_at = |broken: &str, args: &[&str]| {
         let path = node.path(broken);
@@ -799,10 +837,12 @@ fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
             "{broken}, {args:?}: {stderr}"
         );
     };
+
     // An undo would delete a file that was recorded as absent.
     let config = format!("{root}/etc/mfs/mfsmaster.cfg");
     assert_fails_at("etc/mfs/mfsmaster.cfg", &["keep", "active", &config]);
     assert!(!node.path("var/mfsctl/adopted/state").exists());
+
     fs::remove_file(&config).unwrap();
     fs::write(&config, "by hand\n").unwrap();
     assert_eq!(adopt(&["keep", "active", &config]), (true, String::new()));
@@ -813,9 +853,11 @@ fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
         "etc/mfs/mfschunkserver.cfg",
         &["retry_undo", &format!("{root}/etc/mfs/mfschunkserver.cfg")],
     );
+
     // This test runs in a pipeline, and must end the whole script all the same.
     assert_fails_at("etc/keepalived/master.sh", &["clear"]);
     assert!(adopt(&["left"]).0, "the removal would be skipped");
+
     // A second `keep` would replace the saved files, and an undo would report success without
     // restoring them.
     assert_fails_at("var/mfsctl/adopted/state", &["keep", "active"]);
@@ -834,10 +876,12 @@ fn a_master_that_keepalived_started_outlives_it() {
     node.write_stub("systemctl", "#!/bin/sh\n");
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && echo 7\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+
     // Simulates the kernel, which moves the processes that are written to `cgroup.procs`.
     let kernel = "[ ! -s \"$STATE/sys/systemd/cgroup.procs\" ] || sed -i 's,systemd:.*,systemd:/,' \
                   \"$STATE/proc/7/cgroup\"";
     node.write_stub("grep", &format!("#!/bin/sh\n{kernel}\nexec /bin/grep \"$@\"\n"));
+
     let unit = "/system.slice/keepalived.service";
     for (name, text) in [
         ("proc/7/cgroup", format!("9:pids:{unit}\n1:name=systemd:{unit}\n")),
@@ -845,6 +889,7 @@ fn a_master_that_keepalived_started_outlives_it() {
     ] {
         write_with_parents(&node.path(name), &text);
     }
+
     let adopt = adopt_script_runner(&node);
     assert_eq!(adopt(&["keep", "active"]), (true, String::new()));
     assert_eq!(adopt(&["release", "172.16.0.47", "32"]), (true, String::new()));
@@ -867,6 +912,7 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
     fs::write(node.path("unmounted"), "").unwrap();
+
     let adopt = adopt_script_runner(&node);
     let put = |name: &str, text: &str| write_with_parents(&node.path(name), text);
     let files = || {
@@ -880,6 +926,7 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
     put("etc/drbd.d/r0.res", "resource mfs {\n");
     put("etc/mfs/mfsmaster.cfg", "DATA_PATH = /data/drbd\n");
     put("volume/mfs/stray", "written while nothing was mounted\n");
+
     let before = files();
     let [keepalived, drbd, master, conf, volume] =
         ["etc/keepalived", "etc/drbd.d", "etc/mfs/mfsmaster.cfg", "etc/mfs-ha.conf", "volume"]
@@ -894,6 +941,7 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
         fs::read_dir(&volume).unwrap().next().is_none(),
         "something lies under the mount point"
     );
+
     for name in [
         "etc/keepalived/keepalived.conf",
         "etc/drbd.d/mfs.res",
@@ -903,6 +951,7 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
         put(name, "# Written by mfsctl.\n");
         put(&format!("{name}.mfsctl-previous"), "the one before\n");
     }
+
     put("torn", "");
     assert!(!adopt(&["undo", "mfs", &volume, &volume]).0, "DRBD did not take its configuration");
     fs::remove_file(node.path("torn")).unwrap();
@@ -927,6 +976,7 @@ fn saved_copies_are_deleted_only_after_the_undo_is_durable() {
     ] {
         node.write_stub(name, text);
     }
+
     node.write_stub("sync", "#!/bin/sh\ncat \"$STATE/etc/mfs/mfsmaster.cfg\" >\"$STATE/disk\"\n");
     fs::write(node.path("unmounted"), "").unwrap();
     let adopt = adopt_script_runner(&node);
@@ -934,11 +984,13 @@ fn saved_copies_are_deleted_only_after_the_undo_is_durable() {
     let volume = format!("{root}/volume");
     write_with_parents(&cfg, "by hand\n");
     assert!(adopt(&["keep", "standby", &format!("{root}/etc/mfs/mfsmaster.cfg")]).0);
+
     for path in [&cfg, &node.path("disk")] {
         fs::write(path, "# Written by mfsctl.\n").unwrap();
     }
     let cut = r#"for last; do :; done; case $last in */adopted) /bin/rm -r "$last/files"; kill -9 $PPID ;; *) exec /bin/rm "$@" ;; esac"#;
     node.write_stub("rm", &format!("#!/bin/sh\n{cut}\n"));
+
     let undo = || adopt(&["undo", "mfs", &volume, &volume]);
     assert!(!undo().0, "it was cut off");
     assert_eq!(fs::read_to_string(node.path("disk")).unwrap(), "by hand\n");
@@ -959,6 +1011,7 @@ fn the_old_configuration_finds_metadata_that_were_moved() {
     ] {
         node.write_stub(name, text);
     }
+
     fs::write(node.path("unmounted"), "").unwrap();
     let adopt = adopt_script_runner(&node);
     let cfg = node.path("etc/mfs/mfsmaster.cfg");
@@ -996,19 +1049,23 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+
     let script = node.path("own/backup.sh");
     let demotes = "#!/bin/sh\n: >\"$STATE/demoted\"\n";
     write_with_parents(&script, demotes);
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+
     let conf = format!(
         "vrrp_instance mfs {{\n    notify_backup \"/bin/bash {}\" # old\n}}\n",
         script.display()
     );
     write_with_parents(&node.path("etc/keepalived/keepalived.conf"), &conf);
+
     let adopt = adopt_script_runner(&node);
     let mount = format!("{root}/mount");
     let undo = || adopt(&["undo", "mfs", &mount, &mount, "172.16.0.47"]);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
+
     let (done, stderr) = undo();
     assert!(!done && stderr.contains("nobody is served"), "{stderr}");
     fs::write(node.path("runs"), "").unwrap();
@@ -1017,6 +1074,7 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
         !undo().0 && fs::read_to_string(&script).unwrap() != demotes,
         "it was cut off before its script was back"
     );
+
     fs::remove_file(node.path("cut")).unwrap();
     assert_eq!(undo(), (true, String::new()));
     assert_eq!(fs::read_to_string(&script).unwrap(), demotes);
@@ -1042,6 +1100,7 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+
     let script = node.path("own/master.sh");
     write_with_parents(&script, "#!/bin/sh\n: >\"$STATE/runs\"\n: >\"$STATE/started\"\n");
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
@@ -1049,6 +1108,7 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
         &node.path("etc/keepalived/keepalived.conf"),
         &format!("vrrp_instance mfs {{\n    notify_master {}\n}}\n", script.display()),
     );
+
     let adopt = adopt_script_runner(&node);
     let mount = format!("{root}/mount");
     for runs in [true, false] {
@@ -1100,11 +1160,13 @@ fn no_password_stays_readable_beside_the_new_files() {
     fs::set_permissions(&boot, fs::Permissions::from_mode(0o755)).unwrap();
     assert_eq!(adopt(&["boot", "/data"]), (true, String::new()));
     assert_eq!(fs::metadata(&boot).unwrap().permissions().mode() & 0o777, 0o750);
+
     write_with_parents(&resource, "resource mfs {\n  net { shared-secret \"old\"; }\n");
     fs::set_permissions(&resource, fs::Permissions::from_mode(0o644)).unwrap();
     assert_eq!(adopt(&["single", "mfs"]), (true, String::new()));
     let renamed = fs::metadata(node.path("etc/drbd.d/r0.res.before-mfsctl")).unwrap();
     assert_eq!(renamed.permissions().mode() & 0o777, 0o640);
+
     node.write_stub("sed", "#!/bin/sh\nexit 4\n");
     assert!(!adopt(&["boot", "/data"]).0, "the file cannot be changed");
 }
@@ -1117,6 +1179,7 @@ fn commands_after_a_mount_in_rc_local_still_wait_for_it_and_run() {
     node.write_stub("systemctl", "#!/bin/sh\necho \"$*\" >>\"$STATE/calls\"\n");
     node.write_stub("mfsmount", "#!/bin/sh\necho \"mfsmount $*\" >>\"$STATE/calls\"\n");
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+
     let adopt = adopt_script_runner(&node);
     let boot = node.path("etc/rc.local");
     for (lines, calls) in [
@@ -1169,6 +1232,7 @@ fn a_system_program_as_notify_backup_is_suppressed_too() {
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ]\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+
     let conf = node.path("etc/keepalived/keepalived.conf");
     let demoted = node.path("demoted");
     write_with_parents(
@@ -1178,11 +1242,13 @@ fn a_system_program_as_notify_backup_is_suppressed_too() {
             demoted.display()
         ),
     );
+
     let adopt = adopt_script_runner(&node);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
     let mount = format!("{root}/mount");
     assert_eq!(adopt(&["undo", "mfs", &mount, &mount, "172.16.0.47"]), (true, String::new()));
     assert!(!demoted.exists(), "the serving mfsmaster was stopped");
+
     let script = node.path("etc/keepalived/keepalived-notify-2.sh");
     assert!(
         fs::read_to_string(conf)
@@ -1220,6 +1286,7 @@ fn a_chunkserver_reconnects_every_second_until_that_is_undone() {
         assert_eq!(fs::read_to_string(path.with_extension("cfg.disk")).unwrap(), text);
         text
     };
+
     let reconnection_delays = |text: &str| {
         let lines =
             text.lines().filter_map(|line| line.trim().strip_prefix("MASTER_RECONNECTION_DELAY"));
@@ -1254,6 +1321,7 @@ fn an_old_master_reads_changed_exports_twice() {
          { cat \"$STATE/mfsexports.cfg\"; echo; } >>\"$STATE/read\"\n\
          exit \"$ENDS\"\n",
     );
+
     let exports = node.path("mfsexports.cfg");
     let all = "# ours\n*\t/\trw,alldirs\n*\t.\trw\n10.0.0.1\t/a.b\tro\n";
     fs::write(&exports, all).unwrap();
@@ -1293,11 +1361,13 @@ fn tenant_setup_waits_until_a_new_master_accepts_clients() {
          [ -e \"$STATE/mounted\" ]\n",
     );
     node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
+
     let mfsmount = "#!/bin/sh\n\
                     echo >>\"$STATE/tries\"\n\
                     [ ! -e \"$STATE/says\" ] || { cat \"$STATE/says\" >&2; rm \"$STATE/says\"; \
                     exit 1; }\n";
     node.write_stub("mfsmount", &format!("{mfsmount}: >\"$STATE/mounted\"\n"));
+
     let private = node.path("private").display().to_string();
     let script = fs::read_to_string("playbooks/files/mfs-tenants.sh")
         .unwrap()
@@ -1318,10 +1388,12 @@ fn tenant_setup_waits_until_a_new_master_accepts_clients() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
+
     assert_eq!(
         run_script("error receiving data from mfsmaster: Success\n"),
         (true, 2, String::new())
     );
+
     let refused = "mfsmaster register error: Access denied\n";
     assert_eq!(run_script(refused), (false, 1, refused.to_owned()));
 }
@@ -1333,6 +1405,7 @@ fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
     node.write_stub("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
     node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
     node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
+
     let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap();
     let script = script.replace("/run/mfsctl-admin", &node.path("private").display().to_string());
     let folder = |name: &str| node.path("private/mnt").join(name);
@@ -1340,6 +1413,7 @@ fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
         fs::create_dir_all(folder(name)).unwrap();
         fs::set_permissions(folder(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
+
     let tenants = [["/old", ""], ["/given", "0750"], ["/a/new", ""]]
         .map(|[folder, mode]| [folder, mode, "", "", "", ""]);
     let mut command = node.command("sh");
@@ -1347,6 +1421,7 @@ fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
         .args(["-c", &script, "mfsctl", "mfsmaster", "9421"])
         .args(tenants.concat())
         .stdin(Stdio::null());
+
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let mode = |name: &str| fs::metadata(folder(name)).unwrap().permissions().mode() & 0o7777;
@@ -1361,10 +1436,12 @@ fn a_storage_class_that_this_version_cannot_create_is_reported() {
     node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
     node.write_stub("mfssetsclass", "#!/bin/sh\necho \"$2: No such class\"\nexit 1\n");
     node.write_stub("mfsgetsclass", "#!/bin/sh\necho \"$1: 2\"\n");
+
     let private = node.path("private").display().to_string();
     let script = fs::read_to_string("playbooks/files/mfs-tenants.sh")
         .unwrap()
         .replace("/run/mfsctl-admin", &private);
+
     // This machine may have the tools of MooseFS 4.
     let script = script.replace("mfscreatesclass", "mfscreatesclass-of-4");
     let tenant = ["mfsctl", "mfsmaster", "9421", "/x", "0770", "", "class 2CP", "", ""];
@@ -1375,6 +1452,7 @@ fn a_storage_class_that_this_version_cannot_create_is_reported() {
         .stdin(Stdio::null())
         .output()
         .unwrap();
+
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
         !output.status.success() && stderr.contains("2CP: ") && stderr.contains("No such class"),

@@ -161,6 +161,7 @@ fn assert_installed_references_resolve(root: &Path, prefix: &Path) {
             programs += 1;
         }
     }
+
     assert!(
         links > 100 && paths > 1 && programs == 3,
         "{links} links, {paths} paths and {programs} programs were found"
@@ -236,6 +237,7 @@ fn the_installed_program_builds_a_cluster() {
     fs::copy("tests/lab/inventories/small.yaml", system.join("root/cluster.yaml")).unwrap();
     fs::copy("tests/packages/cluster.sh", system.join("root/cluster.sh")).unwrap();
     fs::copy("/etc/resolv.conf", system.join("etc/resolv.conf")).unwrap();
+
     // The mounts and machines are in namespaces that end with the test, however it ends.
     let enter = r#"
         set -e
@@ -260,6 +262,7 @@ fn the_installed_program_builds_a_cluster() {
         ])
         .arg(&system);
     run_checked(&mut script);
+
     let status: serde_json::Value =
         serde_json::from_str(&fs::read_to_string(system.join("root/status.json")).unwrap())
             .unwrap();

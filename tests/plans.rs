@@ -62,10 +62,12 @@ fn an_unknown_host_has_stages_and_no_actions() {
         &RunOptions::default(),
     )
     .unwrap();
+
     assert!(plan.is_empty());
     assert!(
         plan.hosts.iter().all(|h| h.unknown.as_deref() == Some("no route") && !h.stages.is_empty())
     );
+
     let text = mfsctl::report::plan::render_plan(&plan, true, true, &SecretMasker::new(&cluster));
     assert!(text.contains("node1: not known: no route"));
 }
@@ -98,6 +100,7 @@ fn a_wrong_host_name_refuses_the_host_and_what_comes_after() {
             ..bare_server_facts("node2", &cluster)
         }),
     );
+
     let plan = plan::build_plan(
         &playbook,
         &cluster,
@@ -114,6 +117,7 @@ fn a_wrong_host_name_refuses_the_host_and_what_comes_after() {
         "{refusal:?}"
     );
     assert_eq!(host.actions().count(), 0, "nothing is planned behind a refusal");
+
     let steps: usize = host.stages.iter().map(|s| s.steps.len()).sum();
     assert_eq!(steps, 1);
     assert!(matches!(

@@ -80,6 +80,7 @@ fn results_survive_a_change_of_the_docs_but_not_of_the_code() {
             .assert_run("scripts/release-check", 0, &ALL_CALLS)
             .contains("9 of 9 checks have passed")
     );
+
     checkout
         .commit("mkdir -p docs tests/lab && touch tests/lab/results.csv README.md docs/figure.svg");
     checkout.assert_run("scripts/release-check", 0, &[]);

@@ -113,6 +113,7 @@ fn released_json_keys_still_exist() {
     let mut texts = Vec::new();
     collect_rust_sources(Path::new("src"), &mut texts);
     collect_rust_sources(Path::new("crates"), &mut texts);
+
     let flattened = Regex::new(r"#\[serde\(flatten\)\]\s+(?:pub )?\w+: (?:&'\w+ )?(\w+),").unwrap();
     let whole = texts.concat();
     let of_type = |name: &str| {
@@ -137,6 +138,7 @@ fn released_json_keys_still_exist() {
             parts.push(keys.collect());
         }
     }
+
     assert_every_line_holds("documents.txt", |line| {
         parts.iter().any(|part| line.split(' ').all(|word| part.contains(word)))
     });
@@ -151,6 +153,7 @@ fn apply_serde_renames(source: &str) -> String {
         )
         .unwrap()
     });
+
     let capitalize = |word: &str| word[..1].to_uppercase() + &word[1..];
     let renamed = RENAMED.replace_all(source, |found: &regex::Captures| {
         let is_variant = found[2].starts_with(char::is_uppercase);
@@ -223,6 +226,7 @@ fn released_names_still_exist() {
     let health = health.concat();
     let mut program = Vec::new();
     collect_rust_sources(Path::new("crates/node/src"), &mut program);
+
     let program = program.concat();
     let message = fs::read_to_string("crates/node/src/alerts/webhook.rs").unwrap();
     assert_every_line_holds("names.txt", |line| {
@@ -281,6 +285,7 @@ fn released_inventory_keys_are_still_accepted() {
         let known = enum_values(field);
         !field.is_null() && words.all(|word| known.iter().any(|k| k == word))
     });
+
     let list = read_fixture("keys.txt");
     for name in list.lines().filter_map(|line| line.split(' ').next()).collect::<BTreeSet<_>>() {
         for key in section(name)["required"].as_array().unwrap() {

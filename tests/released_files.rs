@@ -76,6 +76,7 @@ fn every_field_of_every_history_entry_is_read() {
             runs.iter().any(|run| run.end.as_ref().unwrap().timings.is_some()),
             "{path:?} has no switchover"
         );
+
         for (run, lines) in runs.iter().zip(text.lines().collect::<Vec<_>>().chunks(2)) {
             for line in lines {
                 let mut entry: Value = serde_json::from_str(line).unwrap();
@@ -97,12 +98,14 @@ fn backups_are_intact_and_reach_their_version() {
         let [stored] = backups.as_slice() else {
             panic!("{dir:?} has {} readable backups", backups.len())
         };
+
         backup::verify_checksums(&stored.path).unwrap();
         assert_preserved(
             dir.to_str().unwrap(),
             &read_json(&stored.path.join(backup::MANIFEST_FILE)),
             &json!(stored.manifest),
         );
+
         let restore =
             backup::read_metadata_directory(&stored.path).unwrap().best_candidate().unwrap();
         assert_eq!(

@@ -19,11 +19,13 @@ fn rust_is_installed_whatever_the_language() {
         ("apt-get", note),
         ("rustup", note),
     ];
+
     for (name, body) in programs {
         let path = dir.path().join(name);
         fs::write(&path, format!("#!/bin/sh\n{body}\n")).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
     }
+
     let path = format!("{}:/usr/bin:/bin", dir.path().display());
     let output = Command::new("sh")
         .args(["scripts/setup", "build"])
@@ -32,6 +34,7 @@ fn rust_is_installed_whatever_the_language() {
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     let done = fs::read_to_string(dir.path().join("done")).unwrap();
     assert_eq!(done, "apt-get -q -y install rustup\nrustup default stable\n");
 }

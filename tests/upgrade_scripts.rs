@@ -156,6 +156,7 @@ fn a_suspended_daemon_is_killed_with_a_warning() {
     sandbox.set_main_pid(pid);
     fs::write(sandbox.path("deaf"), "").unwrap();
     assert!(Command::new("kill").args(["-STOP", &pid.to_string()]).status().unwrap().success());
+
     let reaper = std::thread::spawn(move || holder.0.wait().unwrap());
     let (code, stdout, stderr) = sandbox.run_stop_script("1");
     assert_eq!(code, Some(0), "{stderr}");
@@ -185,6 +186,7 @@ fn a_second_process_on_the_lock_is_ended_and_a_foreign_one_is_not() {
         )),
         "{stdout}"
     );
+
     reaper.join().unwrap();
     let mut foreign = sandbox.spawn_lock_holder("disk.lock", "backup");
     let (code, stdout, stderr) = sandbox.run_stop_script("1");
@@ -194,6 +196,7 @@ fn a_second_process_on_the_lock_is_ended_and_a_foreign_one_is_not() {
             && stderr.contains("backup, which is not mfsstandin: not stopped"),
         "{stdout}{stderr}"
     );
+
     std::thread::sleep(Duration::from_millis(50));
     assert!(foreign.0.try_wait().unwrap().is_none(), "it lives");
 }
@@ -231,6 +234,7 @@ fn yum_does_not_replace_moosefs_cgi_with_moosefs_gui() {
         assert_eq!(code, Some(0), "{stderr}");
         fs::read_to_string(sandbox.path("asked")).unwrap()
     };
+
     let yum_calls = install("moosefs-cgi", "3.0.118-1.rhsystemd");
     assert_eq!(yum_calls, "-y --exclude=moosefs-gui install moosefs-cgi-3.0.118-1.rhsystemd\n");
     assert_eq!(
@@ -251,6 +255,7 @@ fn yum_installs_the_release_of_the_masters_where_it_is_offered() {
              case $* in *' list '*) {offers} ;; *) echo \"$*\" >\"$ROOM/asked\" ;; esac\n"
         ),
     );
+
     let install = |release: &str| {
         let (code, _, stderr) = sandbox
             .run_script(RPM_INSTALL_SCRIPT, &["3.", "yum", "--like", release, "moosefs-client"]);
@@ -297,6 +302,7 @@ fn packages_that_the_host_excludes_are_named() {
         assert_eq!(code, Some(1));
         stderr.lines().next().unwrap().to_owned()
     };
+
     let itself = "All matches were filtered out by exclude filtering for argument: \
                   moosefs-client-3.*\n\
                   Error: Unable to find a match";
@@ -304,6 +310,7 @@ fn packages_that_the_host_excludes_are_named() {
         first_error_line(itself),
         "this host excludes packages that are needed: moosefs-client-3.*"
     );
+
     let another = "  - conflicting requests\n  - package fuse3-3.10.2-9.el9.x86_64 from baseos is \
                    filtered out by exclude filtering";
     assert_eq!(
@@ -337,6 +344,7 @@ fn an_earlier_drbd_is_installed_where_the_newest_needs_a_later_kernel() {
         assert_eq!(code, Some(0), "{stderr}");
         fs::remove_file(sandbox.path("installed")).unwrap();
     }
+
     let (code, ..) =
         sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "dnf", "kmod-drbd9x=9.3.3-1.el9_8"]);
     assert_eq!(code, Some(1), "that version is wanted, and no other");
@@ -351,11 +359,13 @@ fn the_python_that_mfscli_names_is_installed_too() {
         RPM_INSTALL_SCRIPT.replace("/usr/bin/mfscli", sandbox.path("mfscli").to_str().unwrap());
     let install = || sandbox.run_script(&script, &["3.", "yum", "moosefs-cli=3.0.118-1"]);
     sandbox.write_stub("yum", "#!/bin/sh\n");
+
     let (code, stdout, _) = install();
     assert!(
         code == Some(0) && stdout.starts_with("! mfscli and the web monitor need python3.99"),
         "{stdout}"
     );
+
     sandbox.write_stub(
         "yum",
         "#!/bin/sh\n\
@@ -386,6 +396,7 @@ case $* in
 esac
 "#;
     sandbox.write_stub("rpm", rpm);
+
     let script = release::SCRIPT
         .replace("/etc/yum/pluginconf.d/", &format!("{}/", sandbox.0.path().display()))
         .replace("/etc/dnf/versionlock.toml", sandbox.path("versionlock.toml").to_str().unwrap())
@@ -486,6 +497,7 @@ fn the_yum_cache_is_used_if_a_repository_cannot_be_read() {
             fails("http://me:pw@mirror/: no route")
         ),
     );
+
     assert_eq!((known.refresh_error(), known.offers.len()), (Some("http://mirror/: no route"), 1));
     let blind = probe_releases_with_yum(
         &sandbox,
@@ -496,6 +508,7 @@ fn the_yum_cache_is_used_if_a_repository_cannot_be_read() {
             && blind.offers.is_empty(),
         "{blind:?}"
     );
+
     let newest = probe_releases_with_yum(
         &sandbox,
         "echo 'Error: No matching Packages to list' >&2; exit 1\n",

@@ -81,6 +81,7 @@ impl WatchSession {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
+
         let stdin = child.stdin.take().unwrap();
         let mut stdout = child.stdout.take().unwrap();
         let output = Arc::new(Mutex::new(String::new()));
@@ -191,6 +192,7 @@ fn signals_and_ctrl_c_restore_the_terminal() {
         assert_restored(&text);
         assert!(text.contains("stopped by a signal"), "{signal}: {text}");
     }
+
     let mut session = WatchSession::start();
     session.press_keys(b"\x03");
     let (code, text) = session.wait_for_exit();
@@ -207,6 +209,7 @@ fn watch_exits_when_its_terminal_closes() {
     );
     session.child.kill().unwrap();
     session.child.wait().unwrap();
+
     let ended = session.home.path().join("ended");
     let end = Instant::now() + Duration::from_secs(90);
     let status = loop {
@@ -237,6 +240,7 @@ fn watch_without_a_terminal_is_refused_with_a_hint() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
+
     let (code, out, err) = run(&[]);
     assert_eq!((code, out.as_str()), (Some(2), ""));
     assert!(err.contains("needs a terminal") && err.contains("hint:"), "{err}");

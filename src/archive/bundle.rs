@@ -78,6 +78,7 @@ impl SupportBundle {
             return Err(damaged_error(path, "the file already exists"));
         }
         let parent = parent_directory(path);
+
         // The temporary file is created with mode 0600.
         let temp_file = tempfile::Builder::new()
             .prefix(".mfsctl-")
@@ -169,12 +170,14 @@ mod tests {
         for wrong in ["../x", "a//b", "", "/", "a/./b"] {
             assert!(bundle.add_file(wrong, "x").is_err(), "{wrong}");
         }
+
         assert!(!path.exists(), "nothing is there before it is whole");
         let written = bundle.finish().unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
         let files = unpack_bundle(&path);
         assert_eq!(files["root/etc/mfs/a.cfg"], "hello\n");
         assert!(files.contains_key(&format!("root/{long}")));
+
         let manifest: BundleManifest = serde_json::from_str(&files["root/MANIFEST.json"]).unwrap();
         assert_eq!((manifest.files.len(), manifest.missing[0].node.as_str()), (2, "n2"));
         assert_eq!(
@@ -182,6 +185,7 @@ mod tests {
             "5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03"
         );
         assert_eq!(manifest, written);
+
         let taken = SupportBundle::create(&path, "root", "c", Timestamp::UNIX_EPOCH).err().unwrap();
         assert!(taken.to_string().contains("already"), "{taken}");
     }

@@ -100,6 +100,7 @@ pub fn add_command_suggestions(usage_error: &mut clap::Error, root: &Command) {
             .get_about()
             .map(ToString::to_string)
     };
+
     let tip = |command| {
         StyledStr::from(format!("`mfsctl {command}`: {}", about(command).unwrap_or_default()))
     };
@@ -140,6 +141,7 @@ pub fn apply_help_layout(root: Command) -> Command {
         }
         list.push('\n');
     }
+
     let template = format!(
         "{{about-with-newline}}\n\
          {{usage-heading}} {{usage}}{{after-help}}\n\n\

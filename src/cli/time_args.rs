@@ -128,6 +128,7 @@ mod tests {
                 "{text}"
             );
         }
+
         for text in ["", "soon", "25:99", "10"] {
             let error = parse_timestamp("--since", text, &now).unwrap_err();
             assert!(error.exit_code() == 2 && error.to_string().contains("hint:"), "{text}");

@@ -48,6 +48,7 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
                 Error::input(format!("{}: not a file", path::display_path(path))).nothing_changed()
             );
         }
+
         let chunk_counts: Vec<u64> =
             entries.iter().map(|e| e.attr.length.div_ceil(CHUNK_SIZE)).collect();
         if !capability::APPEND_UNWRITTEN.is_supported_by(files.version()) {
@@ -67,6 +68,7 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
                 .hint("append a copy made by `cp --sparse=never`"));
             }
         }
+
         let (grown, first_pending) = match files.lookup_path(&target) {
             Ok(entry) if entry.attr.is_file() => (entry, 0),
             Ok(_) => {
@@ -80,6 +82,7 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
                 files
                     .create_snapshot(entries[0].inode, parent.inode, name)
                     .map_err(|e| error_with_resume_hint(&target, &sources, 0, 0, e))?;
+
                 let grown = files.lookup_path(&target).and_then(|grown| {
                     files
                         .set_eattrs(grown.inode, SNAPSHOT_EATTR, SetMode::Lower, false)
@@ -94,6 +97,7 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
             }
             Err(error) => return Err(error_with_path(&target, error)),
         };
+
         let mut next_chunk = grown.attr.length.div_ceil(CHUNK_SIZE);
         for index in first_pending..sources.len() {
             files
@@ -101,10 +105,12 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
                 .map_err(|e| error_with_resume_hint(&target, &sources, index, next_chunk, e))?;
             next_chunk += chunk_counts[index];
         }
+
         files
             .lookup_path(&target)
             .map_err(|e| error_with_resume_hint(&target, &sources, sources.len(), next_chunk, e))
     })?;
+
     if context.is_json() {
         report::print_json(&json_with_paths(
             &[("path", &target)],
@@ -154,10 +160,12 @@ fn error_with_resume_hint(
         ),
     };
     let is_outcome_known = error.status().is_some();
+
     let Some(source) = sources.get(failed_index) else {
         return error_with_path(target, error)
             .with_hints(["all files are appended: do not run the command again".to_owned()]);
     };
+
     let error = error_with_path(source, error);
     if is_outcome_known {
         return if failed_index == 0 {
@@ -166,6 +174,7 @@ fn error_with_resume_hint(
             error.hint(format!("the preceding files were appended: {}", resume_hint(failed_index)))
         };
     }
+
     let source = path::display_path(source);
     let info_command = format!("`mfsctl file info {}`", path::quote_path(target));
     let hint = format!(
@@ -210,6 +219,7 @@ mod tests {
             hints(1, FilesError::Status(MasterStatus::ENOENT))
                 .ends_with("were appended: continue with `mfsctl append-chunks /all /2 /3`")
         );
+
         let unsure = hints(0, cut());
         assert!(
             unsure.contains(

@@ -67,6 +67,7 @@ pub fn run_backup_meta(context: &CommandContext, args: &BackupMetaArgs) -> Resul
     if let Some(backup) = &args.verify {
         return verify::run_backup_verify(context, args, &cluster, backup);
     }
+
     let to = args.to.clone().ok_or_else(|| Error::input("--to is missing"))?;
     let backup = backup::create_backup(
         context,

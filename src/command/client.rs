@@ -103,6 +103,7 @@ fn run_client_list(context: &CommandContext) -> Result<()> {
             table::terminal_width(),
         ));
     }
+
     if let MasterQueryResult::Silent { reason } = &report.master {
         report::print_message(&format!(
             "the master does not answer, so its sessions are unknown: {reason}"
@@ -115,6 +116,7 @@ fn run_client_list(context: &CommandContext) -> Result<()> {
             node.unreachable_reason.as_deref().unwrap_or_default()
         ));
     }
+
     let unhealthy = rows.iter().filter(|r| r.expected && r.state.is_unhealthy()).count();
     match unhealthy {
         0 => Ok(()),
@@ -133,12 +135,14 @@ fn select_clients(cluster: &Cluster, selectors: &[String]) -> Result<BTreeSet<St
     if selectors.is_empty() {
         return Ok(clients);
     }
+
     let chosen = nodes::select_nodes(cluster, &selectors.join(","))?;
     if let Some(other) = selectors.iter().find(|n| chosen.contains(*n) && !clients.contains(*n)) {
         let known: Vec<&str> = clients.iter().map(String::as_str).collect();
         return Err(Error::input(format!("{other} is not a client"))
             .hint(format!("the clients are {}", known.join(", "))));
     }
+
     let chosen: BTreeSet<String> = chosen.intersection(&clients).cloned().collect();
     if chosen.is_empty() {
         Err(Error::input(format!("{} matches no client", selectors.join(", "))))
@@ -165,6 +169,7 @@ fn run_client_mount(context: &CommandContext, args: &ClientMountArgs) -> Result<
         return Err(Error::refused(format!("no master answers, mounts would hang: {reason}"))
             .hint("`mfsctl status` shows what to do about the master"));
     }
+
     let hosts = exclude_removed_clients(&hosts, &snapshot.state)?;
     let before = clients::compare_client_mounts(&cluster, &snapshot.report, &snapshot.state);
     let job = PlaybookJob::new(
@@ -174,6 +179,7 @@ fn run_client_mount(context: &CommandContext, args: &ClientMountArgs) -> Result<
         RunOptions::default(),
         snapshot.state,
     )?;
+
     let shut_out = clients_with_rejected_password(&cluster, &job.state, &job.plan);
     if !shut_out.is_empty() {
         let message = format!(
@@ -185,6 +191,7 @@ fn run_client_mount(context: &CommandContext, args: &ClientMountArgs) -> Result<
              the master first; if somebody else changed it, get the updated inventory",
         ));
     }
+
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
@@ -201,6 +208,7 @@ fn run_client_mount(context: &CommandContext, args: &ClientMountArgs) -> Result<
             .map(format_mount_problem)
             .collect()
     };
+
     let rows = if has_changes {
         wait_for_mounts(&mut operation, |rows| unhealthy(rows).is_empty())
     } else {
@@ -308,10 +316,12 @@ mod tests {
             .unwrap();
             clients_with_rejected_password(&world.cluster, &world.state, &job.plan).join(" ")
         };
+
         for node in ["node6", "node7", "node8"] {
             world.set_file(node, "/etc/fstab", "LABEL=root / ext4 defaults 0 1\n", 0o644);
         }
         assert_eq!(lost(&world), "", "there are no exports yet");
+
         world.plan_and_apply("node1", step_planner("exports"));
         assert_eq!(lost(&world), "");
         let other = Secret::new("another-password");

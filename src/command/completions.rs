@@ -56,6 +56,7 @@ pub fn run_completions(_context: &CommandContext, args: &CompletionsArgs) -> Res
         script
             .extend(b"[ \"$funcstack[1]\" != _mfsctl ] || _clap_dynamic_completer_mfsctl \"$@\"\n");
     }
+
     report::print_data(&String::from_utf8_lossy(&script));
     Ok(())
 }
@@ -155,6 +156,7 @@ fn load_cluster_for_completion(for_lab: bool) -> Option<Cluster> {
             })
         })
     };
+
     let inventory_name = flag_value(&["-i", "--inventory"])
         .or_else(|| std::env::var("MFSCTL_INVENTORY").ok())
         .filter(|name| !name.is_empty());
@@ -165,6 +167,7 @@ fn load_cluster_for_completion(for_lab: bool) -> Option<Cluster> {
         ),
         false => inventory_name.map_or(global.inventory, PathBuf::from),
     };
+
     let (path, overlays) = CommandContext::new(global).resolve_inventory().ok()?;
     let options =
         LoadOptions { overlays, without_secrets: true, draft: true, ..LoadOptions::default() };

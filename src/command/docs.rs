@@ -97,6 +97,7 @@ pub fn run_docs(context: &CommandContext, args: &DocsArgs) -> Result<()> {
         ));
         return Ok(());
     }
+
     let query = args.page.join(" ").trim().to_lowercase();
     let hint = "use other words, or fewer; `mfsctl docs` lists the pages";
     let (name, mut text) = find_in_manual(&query)
@@ -108,6 +109,7 @@ pub fn run_docs(context: &CommandContext, args: &DocsArgs) -> Result<()> {
             text = add_related_sections(&query, text);
         }
     }
+
     let page =
         report::manual::render_manual_page(&text, report::table::terminal_width(), context.color);
     if !report::pager::show_in_pager(&page) {
@@ -174,6 +176,7 @@ pub fn find_in_manual(query: &str) -> Option<(&'static str, String)> {
     if query.is_empty() {
         return None;
     }
+
     let renamed_page = FORMER_PAGE_NAMES
         .iter()
         .find(|(_, names)| names.split(' ').any(|name| name == query))
@@ -244,6 +247,7 @@ fn find_section_about_command(command: &str) -> Option<(&'static str, String)> {
             _ if line.starts_with("    ") => 3,
             _ => 1,
         };
+
     let page_sections = PAGES
         .iter()
         .filter(|(name, _)| {
@@ -254,12 +258,14 @@ fn find_section_about_command(command: &str) -> Option<(&'static str, String)> {
         .flat_map(|(name, text)| {
             search::split_into_sections(text).map(move |section| (*name, section))
         });
+
     let weights = page_sections.map(|(name, section)| {
         (
             section.lines().map(|line| line_weight(line, section.starts_with("# "))).sum::<usize>(),
             (name, section),
         )
     });
+
     // On a tie, the first section wins.
     let best = weights
         .filter(|(weight, _)| *weight > 0)
@@ -305,6 +311,7 @@ mod tests {
             .filter(|name| *name != "man" && find_in_manual(name).is_none())
             .collect();
         assert!(lost.is_empty(), "{lost:?}");
+
         for (page, names) in [
             ("masters", "failover takeover split-brain PAUSE switchover"),
             ("disasters", "drbd"),
@@ -410,6 +417,7 @@ mod tests {
                 }));
             }
         }
+
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
         assert!(add_related_sections("quota", String::new()).contains("`mfsctl quota get --help`"));
         // The apostrophe is dropped, because a shell would wait for the closing one.
@@ -437,6 +445,7 @@ mod tests {
                 );
             }
         }
+
         let printed = report::manual::render_manual_page(
             &qualify_local_links("emergency", "[x](#quorum-lost)"),
             None,

@@ -121,6 +121,7 @@ fn diagnose_and_print(
             Some(width),
         )
     };
+
     report::print_data(&SecretMasker::new(cluster).mask(&text));
     if is_healthy(&findings) {
         return Ok(());

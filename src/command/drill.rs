@@ -246,6 +246,7 @@ fn format_drill_prompt(
     } else {
         format!("{to} takes over from {from}")
     };
+
     let writer_note = match writer {
         Some(mount) => format!("{} writes to {} meanwhile", mount.node.name, mount.mount),
         None => {
@@ -274,17 +275,20 @@ impl DrillState {
         {
             return Err(failure.hint("the service was not moved"));
         }
+
         let first = if self.drill.crash {
             crash::crash_active_master(operation, direction, snapshot)
         } else {
             execute_switchover(operation, playbook, direction, snapshot)
         };
         self.record_move(first?, direction)?;
+
         let return_direction = direction.reversed();
         let moved_at = Instant::now();
         // The client's timeout starts only when the former active master is back, because it may
         // also be the client's chunkserver.
         let mut snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
+
         // If the client cannot write through the standby, the service still returns to the master
         // through which it could.
         let standby_failure =
@@ -293,6 +297,7 @@ impl DrillState {
             wait_for_warm_standby(operation, &mut snapshot)
                 .map_err(|error| error.after_changes("the service was not moved back"))?;
         }
+
         let snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
         let second = execute_switchover(operation, playbook, return_direction, &snapshot)?;
         self.record_move(second, return_direction)?;
@@ -327,6 +332,7 @@ impl DrillState {
             }
             operation.keep_alive()
         };
+
         let reason = match progress::wait_for_new_records(
             batches,
             since,
@@ -342,6 +348,7 @@ impl DrillState {
             }
             WriteProgress::WriterStopped => "it stopped writing".to_owned(),
         };
+
         let failure =
             Error::failed(format!("the client could not write through {master}: {reason}"));
         Ok(Some(failure.hint(
@@ -395,6 +402,7 @@ fn wait_for_switchback_ready(
                 .hint(failed_check.fix.clone())
                 .hint("then `mfsctl switchover` moves the service back"));
         }
+
         if Some(failed_check.name) != last_reported {
             operation.monitor.print_note(&format!("waiting for {}: {reason}", direction.to.name));
             last_reported = Some(failed_check.name);
@@ -416,6 +424,7 @@ fn verify_records(client: &ClientWriteStats) -> Result<()> {
             client.mount
         )));
     }
+
     if client.missing > 0 {
         return Err(Error::failed(format!(
             "{} records are missing, although they were acknowledged",
@@ -441,6 +450,7 @@ fn conclude_drill(
         other => other,
     };
     let result = outcome.as_ref().err().map_or(RunResult::Done, |error| error.kind.into());
+
     // The last move of a drill counts as a switchover, too.
     finish_run(
         operation,
@@ -496,6 +506,7 @@ mod tests {
         sender.send(FinishedBatch { began: since, records: 7 }).unwrap();
         drop(sender);
         assert!(state.confirm_client_writes(&mut operation, "node1", since).unwrap().is_none());
+
         let failure = state.confirm_client_writes(&mut operation, "node2", since).unwrap().unwrap();
         assert_eq!(
             (failure.kind, failure.message().as_str()),

@@ -88,6 +88,7 @@ pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
             .read_to_end(&mut request.stdin)
             .map_err(|e| Error::failed(format!("cannot read standard input: {e}")))?;
     }
+
     let connector = context.connector();
     let mut fleet = context.fleet(&cluster);
     let is_single_node = names.len() == 1;
@@ -104,6 +105,7 @@ pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
         }
         result
     });
+
     let results: Vec<(&str, &ExecResult)> = cluster
         .nodes
         .iter()
@@ -165,6 +167,7 @@ fn print_node_output(node: &str, name_width: Option<usize>, result: &ExecResult)
             )));
         }
     };
+
     let Some(name_width) = name_width else {
         // A closed pipe can be ignored: the command has already finished, so there is nothing to
         // stop.
@@ -172,6 +175,7 @@ fn print_node_output(node: &str, name_width: Option<usize>, result: &ExecResult)
         report::print_raw_stderr(&output.stderr);
         return;
     };
+
     let prefix_lines = |text: String| -> String {
         text.lines().map(|line| format!("{node:name_width$}  {}\n", sanitize_lines(line))).collect()
     };
@@ -248,6 +252,7 @@ mod tests {
             timeout,
             partial_stdout: remote::PartialStdout::default(),
         };
+
         assert_eq!(exit_status_of(&Err(late)), 124);
         assert_eq!(
             exit_status_of(&Err(RemoteError::Lost {

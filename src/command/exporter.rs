@@ -59,6 +59,7 @@ pub fn run_exporter(context: &CommandContext, args: &ExporterArgs) -> Result<()>
         interval,
         interrupt.clone(),
     );
+
     report::print_message(&format!(
         "metrics of {} on http://{address}/metrics, collected every {} s",
         collector.cluster, args.interval
@@ -69,6 +70,7 @@ pub fn run_exporter(context: &CommandContext, args: &ExporterArgs) -> Result<()>
              the cluster",
         );
     }
+
     server::serve_http(&listener, &|path| collector.handle_get(path), &|| {
         interrupt.is_requested() || collector.has_stopped()
     })

@@ -108,6 +108,7 @@ pub fn run_dir(context: &CommandContext, args: &DirArgs) -> Result<()> {
             .map(|(path, e)| files.query_stats(e.inode).map_err(|e| error_with_path(path, e)));
         stats.collect::<Result<Vec<_>>>()
     })?;
+
     if context.is_json() {
         files::print_path_list_json(
             &cluster.name,
@@ -136,6 +137,7 @@ fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()>
             return Err(Error::input(format!("{}: not a file", path::display_path(path)))
                 .hint("for directories use `mfsctl dir info PATH`"));
         }
+
         let mut file_infos = Vec::new();
         for (path, entry) in paths.iter().zip(entries) {
             let chunks = files
@@ -152,6 +154,7 @@ fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()>
         }
         Ok(file_infos)
     })?;
+
     if context.is_json() {
         let list = file_infos.iter().map(|(path, entry, policy, chunks)| {
             (
@@ -167,6 +170,7 @@ fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()>
         files::print_path_list_json(&cluster.name, "files", list);
         return Ok(());
     }
+
     let now = jiff::Zoned::now();
     for (path, entry, policy, chunks) in &file_infos {
         let node_name =

@@ -185,6 +185,7 @@ fn resolve_goal(
             class_to_create: None,
         });
     }
+
     // MooseFS 4 names its built-in classes 2CP and 3CP, and those of an upgraded file system 1
     // to 9.
     let find_class = |name: &str| classes.iter().find(|c| c.name == name);
@@ -197,6 +198,7 @@ fn resolve_goal(
             class_to_create: None,
         });
     }
+
     if let Some(copies) = number {
         let new = class_with_copies(copies)?;
         return Ok(GoalRequest {
@@ -205,6 +207,7 @@ fn resolve_goal(
             class_to_create: Some(new),
         });
     }
+
     let names: Vec<&str> = classes.iter().map(|c| c.name.as_str()).collect();
     Err(Error::input(format!(
         "{}: there is no storage class of that name",
@@ -256,6 +259,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
                     "add --recursive to change its files and wait for them, or leave out --wait",
                 ));
             }
+
             let master_report = files.query_master_report()?;
             let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
             let request = resolve_goal(&args.goal, master_report.version, classes)?;
@@ -277,6 +281,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
             }
             Ok((request, master_report, sums, before))
         })?;
+
     let servers = &master_report.chunkservers;
     // An operator who gives a number wants exactly that many copies, even if files have more now.
     let is_number = args.goal.parse::<u8>().is_ok();
@@ -289,6 +294,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
         copy_loss::loss_from_class_labels(&request.class, servers).filter(|_| losses.is_empty()),
     );
     ensure_passed_or_accepted(&classes::check_no_copy_loss(&losses), &accepted)?;
+
     let fit = request.class.keep_on.fit(request.class.modes[0], servers);
     let copies = fit.required;
     if fit.placed < copies {
@@ -305,17 +311,20 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
                  more chunkservers",
             ));
         }
+
         report::print_message(&format!(
             "warning: {message}: each chunk gets {} until there are more chunkservers",
             fit.placed
         ));
     }
+
     if copies == 1 {
         report::print_message(
             "warning: with one replica, these files are lost if a disk fails, and cannot be read \
              while their chunkserver is offline",
         );
     }
+
     let extra_bytes = sums.size.saturating_mul(u64::from(copies)).saturating_sub(sums.real_size);
     if extra_bytes > 0 {
         report::print_message(&format_space_forecast(
@@ -324,6 +333,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
             master_report.info.available_space,
         ));
     }
+
     let access = if request.class_to_create.is_some() {
         RequiredAccess::Admin
     } else {
@@ -384,6 +394,7 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
         report::print_json(&json!({ "cluster": cluster.name, "classes": classes }));
         return Ok(());
     }
+
     let mut rows = Vec::new();
     for c in &classes {
         let count = |n: u32| format::format_number(u64::from(n));
@@ -398,6 +409,7 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
                 report::files::format_short_duration(u64::from(a.after_hours) * 3600)
             )
         });
+
         let archive = archive.unwrap_or_else(|| "-".to_owned());
         let texts = [
             format::sanitize_line(&c.name),
@@ -407,6 +419,7 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
             count(c.files),
             count(c.directories),
         ];
+
         rows.push(
             texts
                 .map(table::plain_cell)
@@ -415,6 +428,7 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
                 .collect(),
         );
     }
+
     let headers =
         ["class", "replicas", "labels", "archive", "files", "directories", "chunkservers"];
     report::print_data(&table::render_table("Storage classes", &headers, &rows, context.color));
@@ -458,6 +472,7 @@ mod tests {
         assert_eq!(meant("2", old, &[]).unwrap(), (StoragePolicy::Goal(2), 2, 2));
         assert_eq!(meant("2", new, &classes).unwrap(), (StoragePolicy::Class("2CP".into()), 2, 2));
         assert_eq!(meant("2", new, &upgraded).unwrap(), (StoragePolicy::Class("2".into()), 2, 2));
+
         classes[2].archive = Some(ArchiveRule {
             placement: ChunkPlacement::parse("EC4+1").unwrap(),
             after_hours: 24,
@@ -466,11 +481,13 @@ mod tests {
             meant("rooms", old, &classes).unwrap(),
             (StoragePolicy::Class("rooms".into()), 3, 2)
         );
+
         let made = resolve_goal("4", new, &classes).unwrap();
         assert_eq!(
             (made.policy, made.class_to_create),
             (StoragePolicy::Class("4CP".into()), Some(NewStorageClass::with_copies(4).unwrap()))
         );
+
         for wrong in ["0", "10", "", "none"] {
             assert!(
                 resolve_goal(wrong, new, &classes)

@@ -103,6 +103,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
                     .for_each(|unused| report::print_message(&format!("{node}: {unused}")));
             }
         }
+
         let summary = format!(
             "nothing to do: the volumes, the device and the file system have {}",
             report::format::format_bytes(target_bytes)
@@ -110,6 +111,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
         return growth_report(&cluster, RunResult::NothingToDo, target_bytes, &layers, summary)
             .print(context);
     }
+
     let drbd_version = step::facts_of(&snapshot.state, &direction.from.name)
         .and_then(|facts| facts.drbd.status.version.as_deref());
     if let Some(version) =
@@ -121,6 +123,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
              `mfsctl docs grow`"
         ));
     }
+
     if let Some(version) =
         drbd_version.filter(|version| capability::drbd_resize_may_deadlock(version))
     {
@@ -130,6 +133,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
              quiet time that is not on the hour: see `mfsctl docs grow`"
         ));
     }
+
     if args.change.dry_run {
         print_preview(
             &operation,
@@ -140,6 +144,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
         );
         return ensure_preflight_passed(&operation, &preflight, &[]);
     }
+
     print_preflight_results(&operation, &preflight);
     ensure_preflight_passed(&operation, &preflight, &[])?;
     confirm_and_begin(
@@ -149,6 +154,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
         args.change.yes,
         &format_grow_prompt(direction, target_bytes, &layers),
     )?;
+
     let results = operation.run_plan(&plan);
     let record = RunRecord::new(operation.run_result(run::all_succeeded(&results)), &results);
     finish_run(&mut operation, &record, |operation| {
@@ -193,6 +199,7 @@ fn parse_grow_request(cluster: &Cluster, args: &GrowArgs) -> Result<GrowRequest>
         })
     });
     let mut disks = BTreeMap::new();
+
     for disk_arg in &args.disk {
         let node_and_path = disk_arg.split_once(':').filter(|(node, path)| {
             path.starts_with('/') && masters.iter().any(|n| n.name == *node)
@@ -209,6 +216,7 @@ fn parse_grow_request(cluster: &Cluster, args: &GrowArgs) -> Result<GrowRequest>
                 .hint("write /dev/sdc or node1:/dev/sdc"));
             }
         };
+
         for (node, path) in nodes {
             if disks.insert(node.to_owned(), path.to_owned()).is_some() {
                 return Err(Error::input(format!("--disk {disk_arg}: a second disk for {node}"))
@@ -216,12 +224,14 @@ fn parse_grow_request(cluster: &Cluster, args: &GrowArgs) -> Result<GrowRequest>
             }
         }
     }
+
     if let Some(missing) =
         masters.iter().find(|n| !disks.is_empty() && !disks.contains_key(&n.name))
     {
         return Err(Error::input(format!("--disk: no disk given for {}", missing.name))
             .hint("both masters' volumes grow by the same size: name a disk for each"));
     }
+
     let is_added = |item: &&String| {
         item.split_once(':')
             .is_some_and(|(node, path)| disks.get(node).is_some_and(|disk| disk == path))
@@ -230,6 +240,7 @@ fn parse_grow_request(cluster: &Cluster, args: &GrowArgs) -> Result<GrowRequest>
         return Err(Error::input(format!("--overwrite {item}: --disk names no such disk"))
             .hint("write NODE:DISK as in node1:/dev/sdc"));
     }
+
     Ok(GrowRequest {
         size: size.transpose()?,
         use_all_space: all,
@@ -259,6 +270,7 @@ fn observe_storage(
         );
         survey::run_probes(node, transport, &probes, SIZE_PROBE_TIMEOUT)
     });
+
     let mut layers = BTreeMap::new();
     for (node, outputs) in probed {
         let refusal_for = |reason: String| {
@@ -274,6 +286,7 @@ fn observe_storage(
                     .map_err(|e| refusal_for(e.to_string()))?,
             );
         }
+
         if let (Some(output), Some(Ok(facts))) =
             (outputs.get("block"), snapshot.state.get_mut(&node))
         {
@@ -282,6 +295,7 @@ fn observe_storage(
                 block::parse_block_devices(&output.text).map_err(|e| refusal_for(e.to_string()))?,
             );
         }
+
         if step::facts_of(&snapshot.state, &node).is_some_and(|facts| facts.blocks.timed_out) {
             return Err(refusal_for("a disk on this node does not respond".to_owned()));
         }
@@ -327,6 +341,7 @@ fn compute_target_size(
             options: &options,
         });
     }
+
     grow::compute_target_size(&views, request, layers)
         .map_err(|r| Error::refused(r.found).hint(r.fix))
 }
@@ -387,6 +402,7 @@ fn verify_growth(
     if operation.interrupt.is_requested() {
         return Err(interrupted_error());
     }
+
     let cluster = operation.cluster;
     let mut left = run::format_stop_reasons(results);
     let (snapshot, layers) = snapshot.map_err(|error| {
@@ -401,10 +417,12 @@ fn verify_growth(
             host.actions().map(|action| format!("{}: still pending: {}", host.node, action.title)),
         );
     }
+
     left.extend(sync.iter().filter(|g| !g.passed).map(|g| format!("{}: {}", g.name, g.measured)));
     if !left.is_empty() {
         return Err(unfinished_error(operation, &left.join("\n")));
     }
+
     let size = report::format::format_bytes(target_bytes);
     let seconds = operation.elapsed_seconds();
     let summary =

@@ -72,6 +72,7 @@ fn run_ha_status(context: &CommandContext) -> Result<()> {
             Some(width),
         ));
     }
+
     if is_healthy(&findings) {
         return Ok(());
     }

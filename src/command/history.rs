@@ -71,11 +71,13 @@ pub fn run_history(context: &CommandContext, args: &HistoryArgs) -> Result<()> {
         });
         return Ok(());
     }
+
     let latest = &runs[runs.len().saturating_sub(args.last)..];
     if context.is_json() {
         report::print_json(&json!(latest.iter().map(history_entry_to_json).collect::<Vec<_>>()));
         return Ok(());
     }
+
     let rows: Vec<Vec<TableCell>> = latest.iter().map(history_table_row).collect();
     let headers = ["run", "operator", "cluster", "command", "outcome", "took", "gap"];
     report::print_data(&table::render_table(
@@ -179,6 +181,7 @@ fn render_run_details(run: &RecordedRun, color: bool) -> String {
         begin.command,
         outcome_cell(run).0
     );
+
     let Some(end) = &run.end else { return sanitize_keeping_colors(&out) };
     out.push_str(&format!(" after {}\n", format_duration(end.seconds)));
     out.extend(
@@ -212,6 +215,7 @@ mod tests {
         };
         assert_eq!(words(&runs[0]), ["done", "1 min 12 s", "17.2 s"]);
         assert_eq!(words(&runs[1]), ["interrupted or still running", "-", "-"]);
+
         let first = history_entry_to_json(&runs[0]);
         assert_eq!(
             (first["outcome"].as_str(), first["seconds"].as_u64(), first["gap_ms"].as_u64()),
@@ -230,6 +234,7 @@ mod tests {
             history_entry_to_json(&runs[1])["gap_ms"].is_null()
                 && history_entry_to_json(&runs[1])["end"].is_null()
         );
+
         let text = render_run_details(&runs[0], false);
         assert!(
             text.contains("done after 1 min 12 s")
@@ -237,6 +242,7 @@ mod tests {
                 && text.contains("promote: begin"),
             "{text}"
         );
+
         let (runs, _) = history::parse_runs(
             JOURNAL.replace("mfsctl provision", r"mfsctl file info '/\u001b[2J'").as_bytes(),
         )

@@ -129,6 +129,7 @@ fn run_inventory_check(context: &CommandContext, args: &InventoryReadArgs) -> Re
         report::print_data(&format!("ok: {}", format_node_summary(&loaded.cluster)));
         return Ok(());
     }
+
     let (path, overlays) = context.resolve_inventory()?;
     let age_identities = context.global.age_identity.clone();
     let without_secrets = args.without_secrets;
@@ -148,6 +149,7 @@ fn run_inventory_check(context: &CommandContext, args: &InventoryReadArgs) -> Re
             "hint": d.hint,
         })
     };
+
     let list = |warning: bool| {
         diagnostics.iter().filter(|d| d.warning == warning).map(to_json).collect::<Vec<_>>()
     };

@@ -238,6 +238,7 @@ pub fn run_lab(context: &CommandContext, args: LabArgs) -> Result<()> {
     };
     let name = &args.name;
     let open = || Lab::open(&dirs, name).map_err(Error::from);
+
     match args.action {
         LabCommand::Up(up_args) => run_lab_up(context, &dirs, name, up_args),
         LabCommand::Down { keep_disks } => run_lab_down(&dirs, name, keep_disks),
@@ -298,6 +299,7 @@ fn run_lab_up(context: &CommandContext, dirs: &LabDirs, name: &str, args: LabUpA
         .iter_mut()
         .filter(|node| node.is_master())
         .for_each(|master| master.memory_mb = args.master_memory);
+
     let program = std::env::current_exe()
         .map_err(|e| Error::failed(format!("cannot find the mfsctl executable: {e}")))?;
     let display = progress::LabProgressDisplay::new(context.interactive);
@@ -332,6 +334,7 @@ fn run_lab_up(context: &CommandContext, dirs: &LabDirs, name: &str, args: LabUpA
             progress: &on_event,
         },
     )?;
+
     let nodes = started.lab.spec().nodes.len();
     let seconds = started_at.elapsed().as_secs_f64();
     report::print_message(&match started.booted.len() {
@@ -392,6 +395,7 @@ fn run_lab_list(context: &CommandContext, dirs: &LabDirs) -> Result<()> {
         report::print_json(&value.into());
         return Ok(());
     }
+
     if labs.is_empty() {
         report::print_message(&format!("no labs in {}", dirs.state.display()));
     }
@@ -415,6 +419,7 @@ fn run_lab_list(context: &CommandContext, dirs: &LabDirs) -> Result<()> {
                 table::plain_cell(memory),
             ]
         };
+
         let rows: Vec<_> = lab.node_statuses().iter().map(row).collect();
         let headers = ["node", "address", "state", "network", "memory"];
         report::print_data(&table::render_table(
@@ -444,6 +449,7 @@ fn apply_to_nodes(
             .map(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     });
+
     let mut failed: Option<Error> = None;
     for (node, result) in nodes.iter().zip(results) {
         match result {

@@ -102,6 +102,7 @@ impl LogSelection {
                 format!("use {}, or a unit's full name (x.service)", LOG_SOURCE_NAMES.join(", ")),
             ));
         }
+
         let now = jiff::Zoned::now();
         let time = |flag, text: &Option<String>| {
             text.as_deref()
@@ -115,6 +116,7 @@ impl LogSelection {
         {
             return Err(Error::input(format!("--since {since} is after --until {until}")));
         }
+
         let default = match (args.follow, since.is_some() || until.is_some()) {
             (_, true) => DEFAULT_LINES_IN_TIME_RANGE,
             (true, false) => DEFAULT_LINES_BEFORE_FOLLOW,
@@ -183,11 +185,13 @@ pub fn run_logs(context: &CommandContext, args: &LogsArgs) -> Result<()> {
         jiff::tz::TimeZone::system(),
         redact::masker_with_escaped_forms(&cluster),
     );
+
     let node_logs = fetch_logs(&cluster, &selection, &mut fleet);
     let unreachable: Vec<&str> =
         node_logs.iter().filter(|a| a.log.is_err()).map(|a| a.node.as_str()).collect();
     let (lines, notes) = merge_logs(&selection, &node_logs);
     notes.iter().for_each(|note| report::print_message(note));
+
     // Stop printing once the reader has closed the pipe.
     let is_output_open = lines
         .into_iter()
@@ -220,6 +224,7 @@ fn merge_logs<'a>(
         else {
             continue;
         };
+
         let matching: Vec<&NodeLogLine> =
             log.lines.iter().filter(|line| selection.matches_pattern(line)).collect();
         lines.extend(
@@ -239,6 +244,7 @@ fn merge_logs<'a>(
                 "older lines are not {what}; use --lines for more, or --until for earlier ones"
             ));
         }
+
         if log.unparsed_lines > 0 {
             note(&format!("{} lines are damaged and were skipped", log.unparsed_lines));
         }
@@ -249,6 +255,7 @@ fn merge_logs<'a>(
             );
         }
     }
+
     lines.sort_by_key(|(_, line)| line.time);
     let shown: Vec<(usize, i64)> = lines.iter().map(|(index, line)| (*index, line.time)).collect();
     let clocks: Vec<_> = node_logs.iter().map(|a| a.clock).collect();
@@ -369,6 +376,7 @@ mod tests {
             node: "node3".into(),
             reason: "no route to host".into(),
         }));
+
         let (lines, notes) = fetch_and_merge(&cluster, &fake, &["masters", "node3"]);
         assert_eq!(lines, ["one", "two", "three", "three too", "four"]);
         assert_eq!(notes, ["node3: not reached: unreachable: no route to host"]);
@@ -384,6 +392,7 @@ mod tests {
             &[journal_line(10, "Fault here"), journal_line(20, "b"), journal_line(30, "c")],
             0.0,
         ));
+
         let (lines, notes) = fetch_and_merge(&cluster, &fake, &["node1", "-n", "2"]);
         assert_eq!(lines.len(), 2);
         assert!(notes[0].contains("only the last 2 lines"), "{notes:?}");
@@ -435,6 +444,7 @@ mod tests {
                 "{argv:?}: {error}"
             );
         }
+
         let selection = LogSelection::new(
             &cluster,
             &parse_logs_args(&["--unit", "drbd", "--unit", "ssh.service"]),
@@ -464,6 +474,7 @@ mod tests {
         for node in ["node1", "node2"] {
             fake.host(node).set_default_reply(journal_reply(&[journal_line(10, "known")], 0.0));
         }
+
         fake.host("node1").on(
             is_stream,
             flow(&[
@@ -478,6 +489,7 @@ mod tests {
                 (500, format!("{}\n", journal_line(30, "first"))),
             ]),
         );
+
         let begin = Instant::now();
         let mut shown = Vec::new();
         follow_nodes(&cluster, &fake, "masters", &mut |(node, line)| {
@@ -486,6 +498,7 @@ mod tests {
         });
         assert_eq!(shown, ["node2: first", "node1: second"]);
         assert!(begin.elapsed() < Duration::from_secs(8), "{:?}", begin.elapsed());
+
         let streams = |node: &str| {
             fake.host(node)
                 .history()
@@ -508,12 +521,14 @@ mod tests {
         fake.host("node1")
             .on(is_stream, FakeReply::endless_stream([(Duration::ZERO, of("after", 60))]));
         fake.host("node1").on_times(1, is_stream, FakeReply::ok(of("before", 50)));
+
         let mut shown = Vec::new();
         follow_nodes(&cluster, &fake, "node1", &mut |(_, line)| {
             shown.push(line.message);
             shown.len() < 2
         });
         assert_eq!(shown, ["before", "after"]);
+
         let second = fake
             .host("node1")
             .history()
@@ -538,6 +553,7 @@ mod tests {
                 (Duration::from_millis(1700), many),
             ]),
         );
+
         let mut shown = 0;
         follow_nodes(&cluster, &fake, "node1", &mut |_| {
             // Meanwhile more lines arrive than the queue can hold.

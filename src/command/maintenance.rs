@@ -134,12 +134,14 @@ fn run_maintenance_on(operation: &mut Operation, args: &MaintenanceOnArgs) -> Re
     if !args.more_than_one {
         check_only_one_in_maintenance(&snapshot.report, &targets)?;
     }
+
     check_maintenance_not_shortened(
         &snapshot.report,
         &targets,
         &operation::operator_identity(),
         args.time,
     )?;
+
     let warning = unsafe_to_stop_warning(cluster, &snapshot.report, &targets);
     operation.journal_start()?;
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
@@ -246,6 +248,7 @@ fn check_only_one_in_maintenance(
             )
         })
         .collect();
+
     if others.is_empty() && targets.len() < 2 {
         return Ok(());
     }
@@ -279,6 +282,7 @@ fn check_maintenance_not_shortened(
     let Some((node, server)) = targets.iter().find(|(_, server)| lasts_longer(server)) else {
         return Ok(());
     };
+
     let message = format!(
         "{} is in maintenance already; yours would end earlier",
         report.describe_maintenance(server)
@@ -348,6 +352,7 @@ fn print_maintenance_state(operation: &Operation, report: &ClusterReport) {
             &json!({ "cluster": operation.cluster.name, "chunkservers": rows }),
         );
     }
+
     let row = |s: &ChunkserverInfo| {
         let limit = report.maintenance_expiry(s).filter(|_| s.maintenance == MaintenanceMode::On);
         let (state, ends) = match s.maintenance {
@@ -364,6 +369,7 @@ fn print_maintenance_state(operation: &Operation, report: &ClusterReport) {
                 ),
             ),
         };
+
         let connection = if s.connected { "connected" } else { "disconnected" };
         let (by, note) =
             limit.map(|l| (l.started_by.as_str(), l.note.as_str())).unwrap_or_default();
@@ -376,6 +382,7 @@ fn print_maintenance_state(operation: &Operation, report: &ClusterReport) {
             plain_cell(note),
         ]
     };
+
     let rows: Vec<_> = master_status.chunkservers.iter().map(row).collect();
     report::print_data(&table::render_table(
         "Maintenance",
@@ -397,6 +404,7 @@ mod tests {
         let mut report = crate::health::testing::healthy_report();
         let master_status = report.master_report_mut();
         master_status.chunkservers[0].maintenance = MaintenanceMode::On;
+
         let server = master_status.chunkservers[0].clone();
         let key = std::net::SocketAddrV4::new(server.registered_address, server.port);
         let limit = MaintenanceExpiry {
@@ -405,6 +413,7 @@ mod tests {
             note: "new memory".to_owned(),
         };
         report.node_mut("node1").maintenance_expiries.insert(key, limit);
+
         let targets = [(cluster.node("node3").unwrap(), server)];
         let minutes = |n: u64| Duration::from_secs(60 * n);
         let error = check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(30))
@@ -432,6 +441,7 @@ mod tests {
             unsafe_to_stop_warning(&cluster, report, &[(cluster.node("node3").unwrap(), server)])
         };
         assert_eq!(warning(&report), None);
+
         report.master_report_mut().chunks.all.endangered = 4;
         let message = warning(&report).unwrap();
         assert!(
@@ -440,6 +450,7 @@ mod tests {
             ),
             "{message}"
         );
+
         report.master_report_mut().chunkservers[0].connected = false;
         assert_eq!(warning(&report), None, "its own chunks lack copies because it is away");
     }

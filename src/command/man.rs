@@ -81,6 +81,7 @@ fn render_man_page(
             about.push(paragraph);
         }
     }
+
     let mut text = Vec::new();
     let man = clap_mangen::Man::new(
         command
@@ -96,6 +97,7 @@ fn render_man_page(
     if visible_subcommands(command).next().is_some() {
         man.render_subcommands_section(&mut text)?;
     }
+
     let mut rest = Roff::new();
     if !exit.is_empty() {
         rest.control("SH", ["EXIT STATUS"]).text([roman(exit)]);
@@ -105,10 +107,12 @@ fn render_man_page(
         examples.lines().for_each(|line| _ = rest.text([roman(line)]));
         rest.control("fi", []);
     }
+
     rest.control("SH", ["FILES"]);
     for (file, about) in FILES_SECTION {
         rest.control("TP", []).text([bold(*file)]).text([roman(*about)]);
     }
+
     let child_pages = visible_subcommands(command).map(|c| format!("{name}-{}(1)", c.get_name()));
     let related: Vec<String> =
         parent.map(|page| format!("{page}(1)")).into_iter().chain(child_pages).collect();

@@ -73,6 +73,7 @@ pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
                     see `mfsctl docs alerts`";
         return Err(Error::input("the inventory has no alert recipients").hint(hint));
     }
+
     let masters = select_masters(&cluster, args.limit.as_deref())?;
     let connector = context.connector();
     let mut fleet = context.fleet(&cluster);
@@ -80,6 +81,7 @@ pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
         "sending test alerts from {} …",
         masters.iter().cloned().collect::<Vec<_>>().join(" and ")
     ));
+
     let mut results_by_node = fleet.for_each_host(&masters, |node, slot, semaphore| {
         semaphore.with_permit(|| match slot.connect(connector, node) {
             Ok(transport) => send_test_alerts(node, transport),
@@ -94,6 +96,7 @@ pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
             results_by_node.remove(&n.name).map(|tried| mask_test_results(&masker, &n.name, tried))
         })
         .collect();
+
     if context.is_json() {
         report::print_json(&alert_tests_json(&results));
     } else {
@@ -185,6 +188,7 @@ fn find_untested_channels(
                 && (t.account.contains(&endpoint) || t.curl_status == -1)
         })
     });
+
     let mut unreported: Vec<String> = unreported
         .map(|(account, to)| format!("{to} via {}:{}", account.host, account.port))
         .collect();
@@ -205,6 +209,7 @@ fn check_test_results(notify: &NotifyConfig, results: &[NodeAlertTests]) -> Resu
             format!("no test result from: {}", unknown.join(", ")),
         ));
     }
+
     let missing = |r: &NodeAlertTests| {
         let unreported = find_untested_channels(notify, r.tests.as_deref().unwrap_or_default());
         (!unreported.is_empty()).then(|| format!("{}: {}", r.node, unreported.join(", ")))
@@ -217,6 +222,7 @@ fn check_test_results(notify: &NotifyConfig, results: &[NodeAlertTests]) -> Resu
         ))
         .hint("run `mfsctl provision`: the node's settings differ from the inventory"));
     }
+
     let all: Vec<bool> =
         results.iter().flat_map(|r| r.tests.iter().flatten()).map(|t| t.ok).collect();
     match all.iter().filter(|ok| !**ok).count() {
@@ -247,6 +253,7 @@ mod tests {
             password: None,
             from: "mfs@example.com".to_owned(),
         };
+
         let results = |lines: &[&String]| {
             let text: Vec<&str> = lines.iter().map(|l| l.as_str()).collect();
             [NodeAlertTests {
@@ -260,11 +267,13 @@ mod tests {
             ..NotifyConfig::default()
         };
         assert!(check_test_results(&notify, &results(&[&worker, &mail])).is_ok());
+
         let error = check_test_results(&notify, &results(&[&worker])).unwrap_err();
         assert!(
             error.to_string().contains("m1: ops@example.com via mail.example.com:25"),
             "{error}"
         );
+
         notify.to.push("new@example.com".to_owned());
         assert!(
             check_test_results(&notify, &results(&[&worker, &mail]))

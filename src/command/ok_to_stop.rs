@@ -49,6 +49,7 @@ pub fn run_ok_to_stop(context: &CommandContext, args: &OkToStopArgs) -> Result<(
         &mut cluster_report,
         &nodes,
     );
+
     let assessment =
         ok_to_stop::assess_stop(&cluster, &cluster_report, &StopRequest::machines(&nodes));
     if context.is_json() {
@@ -56,6 +57,7 @@ pub fn run_ok_to_stop(context: &CommandContext, args: &OkToStopArgs) -> Result<(
     } else {
         report::print_data(&report::ok_to_stop::render_stop_assessment(&assessment, context.color));
     }
+
     let kind = match assessment.safety {
         StopSafety::Safe => return Ok(()),
         StopSafety::Unknown => ErrorKind::Failed,

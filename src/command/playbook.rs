@@ -76,6 +76,7 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
                 report::print_json(&json!(playbook));
                 return Ok(());
             }
+
             let mut rows = Vec::new();
             for stage in &playbook.stages {
                 let on = serde_yaml::to_string(&stage.on).unwrap_or_default();
@@ -88,6 +89,7 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
                     ]);
                 }
             }
+
             report::print_data(&table::render_table(
                 &playbook.about,
                 &["stage", "on", "step", "about"],
@@ -104,6 +106,7 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
                 return Err(Error::input(format!("{name}: larger than 1 MiB"))
                     .hint("this is not a playbook"));
             }
+
             let playbook = playbook::parse_playbook_file(&name, bytes)?;
             // `upgrade --playbooks` selects the file by its name, so a file of that name must also
             // extend the built-in playbook.

@@ -119,22 +119,26 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     let options =
         RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
     validate_overwrite_args(&cluster, &options)?;
+
     let observed = scope.hosts_to_observe(&cluster);
     // Creating the job first rejects unknown stage names before any host is contacted.
     let mut job = PlaybookJob::new("provision", &cluster, scope, options, ClusterState::new())?;
     let mut operation = Operation::new(context, &cluster)?;
     operation.summarizes_plans = true;
     job.replan(operation.lock_and_observe("provision", args.dry_run, &observed)?)?;
+
     let unobserved = &find_unobserved_chunkservers(&cluster, &job.state, &job.plan)
         | &find_unobserved_witnesses(&cluster, &job.state, &job.plan);
     if !unobserved.is_empty() {
         job.replan(operation.observe_hosts(&unobserved))?;
     }
+
     let is_partial_run = args.limit.is_some() || !args.only.is_empty() || !args.skip.is_empty();
     let failover_test = FailoverTest::decide(&cluster, &job, is_partial_run, args.no_failover_test);
     if args.dry_run || !job.plan.is_empty() {
         job.plan.notes.extend(failover_test.as_ref().map(FailoverTest::describe));
     }
+
     let state = &job.state;
     let plan = &job.plan;
     // Single stages repair one thing, and must not depend on the requirements of the others.
@@ -146,6 +150,7 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     requirements.print(&operation);
     ensure_masters_stay_compatible(&cluster, state, plan)?;
     ensure_no_renamed_tenant_directory(&mut operation, state, plan)?;
+
     let mismatch_notes = [
         change::other_operator_warning(&cluster, state, &operator_identity()),
         change::foreign_cluster_warning(&cluster, state),
@@ -156,6 +161,7 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     ];
     let notes = notes.into_iter().chain(mismatch_notes.into_iter().filter(|_| !plan.is_empty()));
     notes.flatten().for_each(|note| operation.monitor.print_note(&note));
+
     let version_check = if args.accept_older {
         Ok(())
     } else {
@@ -175,6 +181,7 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
             }
             document
         });
+
         let dry_run_result =
             change::ensure_plan_would_run(&operation, plan).and(requirements.ensure_met());
         // If a master refuses its plan, that refusal describes its network problem more precisely
@@ -184,6 +191,7 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
         }
         return dry_run_result.and(version_check).and(copy_loss_check).and(loss_check);
     }
+
     version_check.and(copy_loss_check)?;
     change::ensure_no_blocking_refusal(&operation, plan)?;
     requirements.ensure_met()?;
@@ -222,6 +230,7 @@ fn apply_and_verify(
         }
         test.record_decision(operation)?;
     }
+
     // The witnesses of a new cluster vote from the start.
     let may_leave_abstention = failover_test.is_none()
         && job.plan.hosts.iter().any(|host| host.has_work_in_step("witness"));
@@ -231,12 +240,14 @@ fn apply_and_verify(
         .filter(|master| facts_of(&job.state, &master.name).is_some())
         .collect();
     let mut results = operation.converge(job)?;
+
     if may_leave_abstention
         && run::all_succeeded(&results)
         && let Err(reason) = wait_until_no_witness_abstains(operation, &observed_masters)
     {
         operation.monitor.print_note(&format!("warning: {reason}"));
     }
+
     if !operation.interrupt.is_requested() {
         requirements.check_opened_ports(operation);
     }
@@ -298,6 +309,7 @@ fn validate_overwrite_args(cluster: &Cluster, options: &RunOptions) -> Result<()
                     || n.disks.iter().any(is_on)
             })
         });
+
         if !is_known {
             return Err(Error::input(format!(
                 "--overwrite {item}: the inventory has no such disk"
@@ -334,10 +346,12 @@ fn ensure_masters_stay_compatible(
         else {
             continue;
         };
+
         for (service, path, are_incompatible) in pairs {
             let written = host.files_to_write().find(|write| write.path == path);
             let observed_config =
                 facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
+
             // If the peer's file cannot be read, assume that it equals this master's file before
             // the change.
             let peer_config =
@@ -408,15 +422,18 @@ mod tests {
             .unwrap()
             .plan
         };
+
         assert_eq!(
             secret_replacement_warning(&world.cluster, &plan(&world)),
             None,
             "there are none yet"
         );
+
         for node in ["node1", "node2"] {
             let written = world.plan(node, step_planner("drbd-config"));
             world.apply_writes(node, &written);
         }
+
         assert_eq!(secret_replacement_warning(&world.cluster, &plan(&world)), None);
         let written = world.plan("node1", step_planner("master-config"));
         world.apply_writes("node1", &written);
@@ -429,12 +446,14 @@ mod tests {
             None,
             "a change of moosefs.auth is finished"
         );
+
         world.cluster.drbd.secret = crate::inventory::secret::Secret::new("another-secret");
         let note = secret_replacement_warning(&world.cluster, &plan(&world)).unwrap();
         assert!(note.starts_with("the secrets on node1, node2 differ"), "{note}");
         assert!(
             ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world)).is_ok()
         );
+
         // A secret rotation was interrupted, and the other master is unreachable.
         world.state.insert("node1".to_owned(), Err("no route".to_owned()));
         let refused = ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world))
@@ -448,6 +467,7 @@ mod tests {
         for (node, name) in [("node1", "master-config"), ("node3", "chunkserver-config")] {
             world.plan_and_apply(node, step_planner(name));
         }
+
         assert_eq!(change::foreign_cluster_warning(&world.cluster, &world.state), None);
         world.cluster.name = "staging".to_owned();
         let note = change::foreign_cluster_warning(&world.cluster, &world.state).unwrap();
@@ -457,6 +477,7 @@ mod tests {
             ),
             "{note}"
         );
+
         world.state.remove("node1");
         assert_eq!(
             change::foreign_cluster_warning(&world.cluster, &world.state),
@@ -484,6 +505,7 @@ mod tests {
             });
             change::other_operator_warning(&world.cluster, &world.state, "ann@desk")
         };
+
         assert_eq!(record_run("node1", "ann@desk", "2026-11-20T14:00:00Z"), None);
         assert!(
             record_run("node2", "ben@desk", "2026-11-20T14:00:00.5Z")
@@ -552,6 +574,7 @@ mod tests {
             FailoverTest::decide(&world.cluster, &job.unwrap(), is_partial_run, is_declined)
                 .map(|test| test.describe())
         };
+
         let mut world = StepFixture::new();
         assert!(
             decide(&world, &["metadata"], false, false).unwrap().starts_with("the run ends with")
@@ -567,6 +590,7 @@ mod tests {
             None,
             "existing metadata is never tested"
         );
+
         world.facts_mut("node1").pending.insert("failover-test".to_owned());
         assert_eq!(decide(&world, &["names"], true, false), None, "a partial run keeps the marker");
         world.cluster.ha.witnesses.clear();

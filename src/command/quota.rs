@@ -210,6 +210,7 @@ fn run_quota_set(context: &CommandContext, args: &QuotaSetArgs) -> Result<()> {
                 real_size: size(copies.0, copies.1)?,
             })
         };
+
     let hard = limits(
         [("--length", &args.length), ("--size", &args.size), ("--real-size", &args.real_size)],
         args.inodes,
@@ -230,11 +231,13 @@ fn run_quota_set(context: &CommandContext, args: &QuotaSetArgs) -> Result<()> {
         None => Err(Error::input(format!("--grace {}: not a time", quote_if_needed(text)))
             .hint("write 36h, 7d or 2w")),
     };
+
     let grace = args.grace.as_ref().map(time).transpose()?;
     if (hard, soft, grace) == (QuotaLimits::default(), QuotaLimits::default(), None) {
         return Err(Error::input("no limit is given")
             .hint("add --size 500GiB, or another limit from mfsctl quota set --help"));
     }
+
     let quotas = change_quotas(context, &args.paths, |files, directory| {
         files.set_quota(directory, soft, hard, grace)
     })?;
@@ -335,6 +338,7 @@ mod tests {
             length: QuotaUsage { used, soft: Some(1), hard: Some(hard) },
             ..none
         };
+
         for full in [size(450 << 30, 400 << 30), size(0, 64 << 20), length(7, 7)] {
             assert!(
                 hard_limit_reached_warning(b"/a", &full)
@@ -342,6 +346,7 @@ mod tests {
                 "{full:?}"
             );
         }
+
         for fine in [none, size(0, 65 << 20), size(300 << 30, 400 << 30), length(6, 7)] {
             assert_eq!(hard_limit_reached_warning(b"/a", &fine), None, "{fine:?}");
         }

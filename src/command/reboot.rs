@@ -107,11 +107,13 @@ pub fn run_reboot(context: &CommandContext, args: &RebootArgs) -> Result<()> {
             .collect(),
         words => select_nodes(&cluster, &words.join(","))?,
     };
+
     let (mut operation, mut snapshot) =
         start_operation_with_snapshot(context, &cluster, COMMAND_NAME, args.change.dry_run)?;
     if args.forget {
         return forget_progress(&mut operation, args, &snapshot);
     }
+
     mark_idle_clients(&mut operation.fleet, &mut snapshot.report, &nodes);
     let progress = begin_or_continue(&mut operation, args, nodes, &snapshot)?;
     let plan = RebootPlan::new(&mut operation, args, &progress, &snapshot)?;
@@ -120,6 +122,7 @@ pub fn run_reboot(context: &CommandContext, args: &RebootArgs) -> Result<()> {
         (true, false) => report::print_data(&plan.render()),
         (false, _) => report::print_message(&plan.render()),
     }
+
     ensure_no_blockers(&plan, &accepted)?;
     if args.change.dry_run {
         return Ok(());
@@ -131,11 +134,13 @@ pub fn run_reboot(context: &CommandContext, args: &RebootArgs) -> Result<()> {
             "nothing to do: no node needs a reboot",
         );
     }
+
     operation.confirm(
         args.change.yes,
         &format!("rolling reboot of {}", format_count(plan.affected_node_count(), "node")),
     )?;
     operation.journal_start()?;
+
     let mut reboot = RollingReboot {
         operation,
         args,
@@ -165,6 +170,7 @@ fn begin_or_continue(
     let Some(progress) = RebootProgress::load(operation, &snapshot.state)? else {
         return Ok(RebootProgress::new(nodes, hook_flags, snapshot));
     };
+
     let description =
         format!("the rolling reboot that began at {}", format_local_time(progress.started_at));
     // A node that did not return may have been removed from the inventory since.
@@ -174,6 +180,7 @@ fn begin_or_continue(
         .map(String::as_str)
         .filter(|name| operation.cluster.node(name).is_some())
         .collect();
+
     if !nodes.iter().eq(&recorded) {
         return Err(Error::refused(format!(
             "{description} is not finished, and covers different nodes"
@@ -184,6 +191,7 @@ fn begin_or_continue(
         ))
         .hint(FORGET_HINT));
     }
+
     // A command may be corrected, but a forgotten or added flag would update only some of the
     // nodes.
     if let Some(flag) = progress.hook_flags.symmetric_difference(&hook_flags).next() {
@@ -194,6 +202,7 @@ fn begin_or_continue(
         .hint(format!("to continue it, run this command {with} {flag}"))
         .hint(FORGET_HINT));
     }
+
     report::print_message(&format!(
         "continuing {description}: {} of {} finished",
         progress.finished.len(),
@@ -225,6 +234,7 @@ fn forget_progress(
             master.name
         )));
     }
+
     if !masters().any(|master| master.facts.pending.contains(REBOOT_MARKER)) {
         return print_result(
             operation.context,
@@ -232,6 +242,7 @@ fn forget_progress(
             "nothing to do: there is no unfinished rolling reboot",
         );
     }
+
     operation.confirm(args.change.yes, "discard the progress of the unfinished rolling reboot")?;
     operation.journal_start()?;
     let removed = RebootProgress::remove(operation);
@@ -287,6 +298,7 @@ fn finish_reboot(reboot: RollingReboot, outcome: Result<()>) -> Result<()> {
                 .hint(FORGET_HINT))
         }
     };
+
     finish_run(&mut operation, &RunRecord::new(result, &results), |operation| {
         let hosts = hosts_json(operation, &results);
         let document = json!({

@@ -88,6 +88,7 @@ pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) ->
     let (mut operation, ClusterSnapshot { report, mut state }) =
         start_operation_with_snapshot(context, &cluster, "remove-cluster", args.dry_run)?;
     ensure_nodes_match_inventory(&cluster, &state)?;
+
     let hosts = select_reachable_hosts(&cluster, &state, args)?;
     operation.fleet.observe_mount_holders(&hosts, &mut state);
     let users = find_unknown_users(&cluster, &report, &state, args.lazy);
@@ -105,6 +106,7 @@ pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) ->
         operator: operation::operator_identity(),
         ..RunOptions::default()
     };
+
     let job = PlaybookJob::new(
         "remove-cluster",
         &cluster,
@@ -114,12 +116,14 @@ pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) ->
     )?;
     let plan = &job.plan;
     let data = removal::find_data_locations(&cluster, &job.state);
+
     if args.dry_run {
         print_removal_dry_run(&operation, args, plan, &users, &data);
     }
     if !plan.is_empty() && args.accept.is_none() {
         ensure_no_unknown_users(&operation, &users)?;
     }
+
     change::ensure_no_refused_or_unknown_hosts(&operation, &[plan])?;
     if args.dry_run {
         return Ok(());
@@ -130,6 +134,7 @@ pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) ->
         confirm_cluster_removal(&mut operation, args, plan)?;
         operation.journal_start()?;
     }
+
     let results = operation.converge(job)?;
     outcome::finish_convergence(&mut operation, &results, "already cleaned up")?;
     print_leftovers(&mut operation, args)
@@ -171,10 +176,12 @@ fn ensure_nodes_match_inventory(cluster: &Cluster, state: &ClusterState) -> Resu
             "list the cluster's original masters as masters in the inventory, then run this again",
         ));
     }
+
     let others = removal::nodes_of_other_clusters(cluster, state);
     if others.is_empty() {
         return Ok(());
     }
+
     let lines: Vec<String> =
         others.iter().map(|(node, name)| format!("{node} belongs to the cluster {name}")).collect();
     Err(Error::refused(format!(
@@ -213,6 +220,7 @@ fn select_reachable_hosts(
             ));
         }
     }
+
     if unreachable.is_empty() {
         return Ok(hosts);
     }
@@ -325,6 +333,7 @@ fn print_leftovers(operation: &mut Operation, args: &RemoveClusterArgs) -> Resul
              you reuse them"
         ));
     }
+
     if args.delete_data.is_some() && !data.is_empty() {
         return Err(Error::new(
             ErrorKind::Incomplete,
@@ -335,6 +344,7 @@ fn print_leftovers(operation: &mut Operation, args: &RemoveClusterArgs) -> Resul
              command again",
         ));
     }
+
     report::print_message(&format_data_locations(&data, false));
     if !data.is_empty() {
         report::print_message(
@@ -342,6 +352,7 @@ fn print_leftovers(operation: &mut Operation, args: &RemoveClusterArgs) -> Resul
              --delete-data` deletes the data",
         );
     }
+
     let backup = history::state_dir()
         .ok()
         .and_then(|state| archive::read_last_backup(&state, &cluster.name));
@@ -351,6 +362,7 @@ fn print_leftovers(operation: &mut Operation, args: &RemoveClusterArgs) -> Resul
             last.path.display()
         ));
     }
+
     report::print_message(
         "packages stay installed: remove those that you do not need (moosefs-*, drbd-utils, \
          keepalived)",

@@ -208,6 +208,7 @@ fn print_restore_sources(
             Some(width),
         ));
     }
+
     for (node, reason) in &snapshot.unreachable {
         report::print_message(&format!("{node} could not be reached: {reason}"));
     }

@@ -110,6 +110,7 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     let cluster = &draft.cluster;
     let mut hosts = cluster.names_with_role(NodeRole::Master);
     hosts.extend(groups.iter().flat_map(|group| group.affected_nodes(cluster)));
+
     let stages: BTreeSet<&str> =
         groups.iter().flat_map(|group| group.provision_stages()).copied().collect();
     let scope = PlanScope::for_hosts(hosts.clone(), &stages.into_iter().collect::<Vec<_>>());
@@ -124,6 +125,7 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     } else {
         (operation.lock_and_observe("rotate-secrets", args.change.dry_run, &hosts)?, Vec::new())
     };
+
     ensure_servers_reachable(cluster, &state, &hosts)?;
     let job = PlaybookJob::new("provision", cluster, scope, RunOptions::default(), state)?;
     change::ensure_no_downgrade(&operation, &job.state, &[&job.plan])?;
@@ -144,12 +146,14 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
              `mfsctl docs change secrets` explains how to keep the old passwords\n"
         ));
     }
+
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
     let question = format!("{} new secrets on {} hosts", draft.secret_count, hosts.len());
     change::confirm_plan(&mut operation, &job.plan, false, args.change.yes, &question)?;
     draft.write_files()?;
+
     let results = operation.converge(job)?;
     // Replace the usual hint to run the command again, which would generate yet another set of
     // secrets.
@@ -177,6 +181,7 @@ fn ensure_servers_reachable(
         .filter(|name| is_server(name) && facts_of(state, name).is_none())
         .map(String::as_str)
         .collect();
+
     if unreachable.is_empty() {
         return Ok(());
     }

@@ -233,6 +233,7 @@ pub fn run_disk(context: &CommandContext, args: &DiskArgs) -> Result<()> {
         change: target.change,
         started_at,
     };
+
     match &args.command {
         DiskCommand::Add(_) => add::add_node_or_disk(context, &request),
         DiskCommand::Remove(_) => remove::remove_node_or_disk(
@@ -278,6 +279,7 @@ fn find_requested_node<'a>(cluster: &'a Cluster, request: &ScaleRequest) -> Resu
         ))
         .hint("`mfsctl switchover` switches over between the two masters"));
     }
+
     if let Some(path) = request.disk
         && !node.disks.iter().any(|d| d.path.trim_end_matches('/') == path)
     {

@@ -128,6 +128,7 @@ fn run_snapshot_create(
         return Err(Error::input("/: a snapshot of everything would contain itself")
             .hint("create a snapshot of each top-level directory instead"));
     };
+
     let (target_dir, names) = match to {
         Some(to) => {
             let to = files::parse_path(to)?;
@@ -140,6 +141,7 @@ fn run_snapshot_create(
             candidate_snapshot_names(name, &jiff::Zoned::now()),
         ),
     };
+
     let cluster = context.load_cluster()?;
     let (target, quota_dirs) =
         files::change_in_session(context, &cluster, RequiredAccess::Write, |files| {
@@ -155,6 +157,7 @@ fn run_snapshot_create(
                 }
                 found => found.map_err(|e| error_with_path(&target_dir, e))?,
             };
+
             let mut target = target_dir.clone();
             let mut created = Err(FilesError::Status(MasterStatus::EEXIST));
             for name in &names {
@@ -167,6 +170,7 @@ fn run_snapshot_create(
                     break;
                 }
             }
+
             created.map_err(|error| match error.status() {
                 Some(MasterStatus::EEXIST) => Error::new(
                     ErrorKind::Refused,
@@ -179,10 +183,12 @@ fn run_snapshot_create(
                 )),
                 _ => error_with_path(&target, error),
             })?;
+
             // The snapshot already exists, so a failure of this query is ignored.
             let quota_dirs = find_ancestors_with_quota(files, &target).unwrap_or_default();
             Ok((target, quota_dirs))
         })?;
+
     if context.is_json() {
         report::print_json(&json_with_paths(
             &[("path", &source), ("snapshot", &target)],
@@ -191,6 +197,7 @@ fn run_snapshot_create(
     } else {
         report::print_message(&format!("created {}", path::display_path(&target)));
     }
+
     for directory in quota_dirs {
         report::print_message(&format!(
             "a snapshot counts towards quotas like any copy: `mfsctl quota get {}` shows the \
@@ -251,6 +258,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
         let mut current_level: Vec<(Vec<u8>, Inode)> =
             directories.iter().cloned().zip(entries.iter().map(|e| e.inode)).collect();
         let mut snapshots = Vec::new();
+
         // Three levels: the directories, their subdirectories, and the `.snapshots` of those.
         for descends_into_all in [true, false, false] {
             let (marked, plain): (Vec<_>, Vec<_>) =
@@ -263,9 +271,11 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
             });
             current_level = next.map(|(path, entry, _)| (path, entry.inode)).collect();
         }
+
         let has_own_ctime = !capability::SNAPSHOT_TIMES.is_supported_by(files.version());
         let inodes: Vec<Inode> = snapshots.iter().map(|(_, entry)| entry.inode).collect();
         let sums = files.query_stats_of_each(&inodes)?;
+
         // Another command may have removed some meanwhile.
         let existing =
             snapshots.into_iter().zip(sums).filter(|(_, sums)| *sums != Err(MasterStatus::ENOENT));
@@ -276,6 +286,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
         });
         Ok(listed.collect::<Vec<_>>())
     })?;
+
     snapshots.sort_by(|a, b| a.0.cmp(&b.0));
     if context.is_json() {
         let list = snapshots
@@ -284,6 +295,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
         files::print_path_list_json(&cluster.name, "snapshots", list);
         return Ok(());
     }
+
     let rows: Vec<_> = snapshots
         .iter()
         .map(|(path, created_at, stats)| {
@@ -301,6 +313,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
             .to_vec()
         })
         .collect();
+
     report::print_data(&table::render_table(
         "Snapshots",
         &["path", "created", "files", "length"],
@@ -343,6 +356,7 @@ fn list_subdirectories_and_snapshots(
         {
             entries.extend(list.into_iter().map(|entry| (directory, entry)));
         }
+
         let marks = files.query_eattrs_of_each(
             &entries.iter().map(|(_, entry)| entry.inode).collect::<Vec<_>>(),
         )?;
@@ -408,6 +422,7 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
             )
             .nothing_changed());
         }
+
         for (path, entry) in paths.iter().zip(&entries) {
             ensure_snapshot_unmodified(files, path, entry)?;
         }
@@ -418,12 +433,14 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
             .map(|sums| u64::from(sums.files))
             .sum::<u64>())
     })?;
+
     let prompt = format!(
         "{} snapshots with {} files will be deleted permanently",
         paths.len(),
         format::format_number(count)
     );
     files::confirm_file_change(&mut operation, yes, &prompt)?;
+
     let mut removed = 0;
     let result = files::with_operation_session(&mut operation, RequiredAccess::Delete, |files| {
         for path in &paths {
@@ -439,6 +456,7 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
             add_partial_removal_details(error, paths.split_at(removed))
         }
     });
+
     files::finish_file_change(&mut operation, result)?;
     if context.is_json() {
         files::print_path_list_json(
@@ -484,6 +502,7 @@ fn explain_denied_removal(
     if content_eattrs.iter().any(|bits| bits & SNAPSHOT_EATTR == 0) {
         return modified_snapshot_error(path);
     }
+
     let (cause, command) = if content_eattrs.iter().any(|bits| bits & PROTECTION_EATTRS != 0) {
         let command = format!(
             "`mfsctl eattr delete undeletable,appendonly,immutable {} --recursive`",
@@ -498,6 +517,7 @@ fn explain_denied_removal(
     } else {
         return error_with_path(path, FilesError::Status(MasterStatus::EPERM));
     };
+
     Error::new(
         ErrorKind::Refused,
         format!("{}: {cause}; it was not removed", path::display_path(path)),

@@ -111,6 +111,7 @@ fn probe_both_sides(cluster: &Cluster, fleet: &mut Fleet) -> Result<[VolumeSide;
             Some(format!("{node} could not be reached: {}", side.as_ref().err()?))
         })
         .collect();
+
     let Ok([(_, Ok(first)), (_, Ok(second))]) = <[_; 2]>::try_from(sides) else {
         return Err(Error::failed(failures.join("\n")).hint(
             "both masters are needed to detect a split brain: make the other master reachable",

@@ -83,6 +83,7 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         return Err(Error::input("metrics cover the whole cluster")
             .hint("leave out the node, and filter by the label `node`"));
     }
+
     let cluster = context.load_cluster()?;
     let node = args.node.as_deref().map(|name| nodes::require_node(&cluster, name)).transpose()?;
     let report = collect_status_report(context, &cluster);
@@ -122,6 +123,7 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
             }
         }
     };
+
     match &args.to {
         // The file is world-readable, because metrics collectors run as other users.
         Some(path) => {
@@ -133,6 +135,7 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         }
         None => report::print_data(&text),
     }
+
     if args.exit_zero || health::is_healthy(&findings) {
         return Ok(());
     }
@@ -152,6 +155,7 @@ fn unhealthy_cluster_error(report: &ClusterReport, findings: &[Finding]) -> Erro
         return Error::failed(format!("{cluster}: not provisioned yet"))
             .hint("`mfsctl provision` shows what it would do, and asks");
     }
+
     let error = Error::failed(format!("{cluster}: {}", health_headline(findings)));
     let worst = findings
         .iter()
@@ -176,6 +180,7 @@ fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
             .or_default()
             .push(&node.name);
     }
+
     let lines: Vec<String> =
         reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
     let error =
@@ -227,11 +232,13 @@ mod tests {
                 && last.lines().last().unwrap().contains("hint: first, node5: "),
             "{last}"
         );
+
         for master in ["node1", "node2"] {
             let view = report.node_mut(master);
             view.drbd = None;
             view.local.get_or_insert_default().volume_bytes = None;
         }
+
         let last = unhealthy_cluster_error(&report, &health::evaluate_health(&report)).to_string();
         assert!(
             last.contains("not provisioned yet") && last.contains("`mfsctl provision`"),

@@ -57,15 +57,18 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
     );
     let path =
         if args.to.is_dir() { args.to.join(format!("{root}.tar.gz")) } else { args.to.clone() };
+
     if path.symlink_metadata().is_ok() {
         return Err(Error::input(format!("{}: the file already exists", path.display()))
             .hint("name another file with --to"));
     }
+
     let parent = parent_directory(&path);
     if !parent.is_dir() {
         return Err(Error::input(format!("{}: no such directory", parent.display()))
             .hint("name a file in an existing directory with --to"));
     }
+
     report::print_message(&format!("querying {} nodes …", cluster.nodes.len()));
     let collected = collect::collect_support_data(
         &cluster,
@@ -79,6 +82,7 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
                 "its directory must be writable and have free space; choose another with --to",
             )
         })?;
+
     let size = path.metadata().map_or(0, |m| m.len());
     if context.is_json() {
         report::print_json(&json!({
@@ -89,6 +93,7 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
         }));
         return Ok(());
     }
+
     let mut text = format!(
         "{}  {}, {} files\n",
         path.display(),
@@ -103,6 +108,7 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
             format::sanitize_line(&item.reason)
         ));
     }
+
     text.push_str(
         "  secrets are masked, names and addresses are not: check it before you send it\n",
     );

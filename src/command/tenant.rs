@@ -91,12 +91,14 @@ fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult)
                  inventory",
             ));
     }
+
     let unknown = names_where(&|t| {
         t.has_unknown_mount() || matches!(master, MasterQueryResult::Silent { .. })
     });
     if unknown.is_empty() {
         return Ok(());
     }
+
     let detail = match master {
         MasterQueryResult::Silent { reason } => format!("\nthe master does not answer: {reason}"),
         MasterQueryResult::Answered { .. } => String::new(),

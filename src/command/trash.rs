@@ -232,6 +232,7 @@ fn scan_trash(
             check_interrupt()
         })
     })?;
+
     // Match between two sessions: for millions of files this takes longer than the master tolerates
     // an idle client.
     let selected = trash::select_deleted_files(entries, patterns);
@@ -243,6 +244,7 @@ fn scan_trash(
              needs --to for these files"
         ));
     }
+
     if selected.files.is_empty() {
         return Ok(());
     }
@@ -253,6 +255,7 @@ fn scan_trash(
             format_word_list(&missed)
         ));
     }
+
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
         let mut done = 0;
         while done < selected.files.len() {
@@ -343,6 +346,7 @@ mod tests {
             fake.host(&node.name)
                 .serve_tcp(9421, |request| respond_to_frames(request, fake_master_reply));
         }
+
         let context = fake_context(&fake);
         let mut operation = Operation::new(&context, &cluster).unwrap();
         let found = find_in_trash(&mut operation, &[], DeletionTimeRange::default()).unwrap();
@@ -350,6 +354,7 @@ mod tests {
             found.iter().map(|pick| pick.file.path.as_slice()).collect::<Vec<_>>(),
             [b"/a/x"]
         );
+
         let sessions = |name: &str| {
             fake.host(name)
                 .history()

@@ -175,6 +175,7 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
     if let Some(line) = args.to.as_deref().and_then(upgrade::release_line_of) {
         cluster.moosefs.version = line;
     }
+
     let playbook = load_upgrade_playbook(args.playbooks.as_deref())?;
     let parts: Vec<UpgradePart> = args
         .what
@@ -185,6 +186,7 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
     if parts.is_empty() {
         return Err(Error::input("the cluster has no such nodes"));
     }
+
     let role_upgrades = check_and_confirm_upgrade(context, args, &cluster, &playbook, &parts)?;
     if args.dry_run {
         return Ok(());
@@ -193,6 +195,7 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
         inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
         return print_upgrade_result(context, &role_upgrades, "nothing to do");
     }
+
     // Each role has its own operation, operator lock and history entry, because a switchover takes
     // place between the two masters.
     let mut changed = false;
@@ -208,6 +211,7 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
             confirmed_version: to,
             operation: Operation::new(context, &cluster)?,
         };
+
         let interrupt = job.operation.interrupt.clone();
         let result = match part {
             UpgradePart::Masters => masters::upgrade_masters(job),
@@ -216,6 +220,7 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
                 nodes::upgrade_metaloggers_or_clients(job)
             }
         };
+
         // A client whose mount is in use has the new packages anyway.
         if part == UpgradePart::Clients
             && !interrupt.is_requested()
@@ -223,11 +228,13 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
         {
             let _ = inventory_version::update_inventory_version(context, &cluster, inventory_line);
         }
+
         result.map_err(|e| if changed { reword_after_partial_upgrade(e) } else { e })?;
         changed |= role_upgrades
             .iter()
             .any(|role_upgrade| role_upgrade.part == part && !role_upgrade.is_done());
     }
+
     inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
     print_upgrade_result(context, &role_upgrades, "done")
 }
@@ -301,6 +308,7 @@ fn check_and_confirm_upgrade<'a>(
             state = UpgradeState::observe(&mut operation, None, false)?;
         }
     }
+
     let mut role_upgrades = Vec::new();
     let mut required_checks = Vec::new();
     let mut documents = Vec::new();
@@ -316,6 +324,7 @@ fn check_and_confirm_upgrade<'a>(
             &role_upgrade.remaining_nodes,
             |_| true,
         )?;
+
         let title = format!("Preflight checks of the {}", part.as_str());
         if context.is_json() {
             let plan = report::plan::plan_json(&plan, false, &operation.masker);
@@ -339,16 +348,19 @@ fn check_and_confirm_upgrade<'a>(
                 report::print_message(text.trim_end())
             }
         }
+
         if args.dry_run && !context.is_json() {
             report::print_data(&format!("{}: {}", part.as_str(), role_upgrade.summary()));
             report::print_data(&operation.render_plan(&plan, false));
         }
+
         // The checks of a role with nothing left to upgrade do not matter.
         if !role_upgrade.is_done() {
             required_checks.extend(preflight);
         }
         role_upgrades.push(role_upgrade);
     }
+
     let irreversible_warning =
         role_upgrades.iter().find(|w| w.part == UpgradePart::Masters).and_then(|w| {
             let old = state.version_without_rollback(cluster, &w.version)?;
@@ -360,6 +372,7 @@ fn check_and_confirm_upgrade<'a>(
     if args.dry_run && context.is_json() {
         report::print_json(&Value::Array(documents));
     }
+
     ensure_preflight_passed(&operation, &required_checks, &[])?;
     if args.to.is_none() && role_upgrades.iter().all(RoleUpgrade::is_done) {
         for (name, releases) in &state.releases {
@@ -370,6 +383,7 @@ fn check_and_confirm_upgrade<'a>(
                 ));
             }
         }
+
         if let Some((newest, names)) = parts
             .last()
             .and_then(|last| upgrade::nodes_without_newest_release(cluster, *last, &state.releases))
@@ -381,6 +395,7 @@ fn check_and_confirm_upgrade<'a>(
             ));
         }
     }
+
     if args.dry_run || role_upgrades.iter().all(RoleUpgrade::is_done) {
         return Ok(role_upgrades);
     }
@@ -430,6 +445,7 @@ fn print_upgrade_result(
             .collect();
         report::print_json(&json!({ "result": result_name, "parts": parts }));
     }
+
     let versions: Vec<String> =
         role_upgrades.iter().map(|w| format!("{} {}", w.part.as_str(), w.version)).collect();
     report::print_message(&format!("{result_name}: {}", versions.join(", ")));
@@ -475,6 +491,7 @@ mod tests {
             error.message(),
             "stopped, what was upgraded so far stays: 1 of 9 preflight checks failed"
         );
+
         for (kind, then) in [
             (ErrorKind::Refused, ErrorKind::Incomplete),
             (ErrorKind::Locked, ErrorKind::Locked),

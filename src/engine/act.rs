@@ -53,6 +53,7 @@ pub fn execute_batch(
             Err(error) => (Vec::new(), Some(error)),
         };
     }
+
     let mut output = match transport
         .run(&script::build_write_request(actions.iter().filter_map(script::as_plain_write)))
     {
@@ -124,6 +125,7 @@ fn classify_output(
     {
         return Ok(ActionOutcome::Changed);
     }
+
     let stderr = output.stderr_text();
     let mut markers = action
         .guards
@@ -141,10 +143,12 @@ fn classify_output(
             }),
         };
     }
+
     if stderr.lines().any(|line| line == FILE_CHANGED) {
         let because = "the file is unchanged since the plan was made".to_owned();
         return Err(ActionError::PreconditionFailed { because, found: String::new() });
     }
+
     Err(ActionError::Command {
         status: format_exit_status(&output.exit),
         output: output_tail(output),
@@ -188,6 +192,7 @@ fn poll_until_success(
                     progress(ActionProgress { fraction: None, note: now });
                 }
             }
+
             let hopeless_timeout = match &output.exit {
                 CommandExit::Code(code) => run.fatal_codes.get(code),
                 CommandExit::Signal(_) => None,
@@ -202,6 +207,7 @@ fn poll_until_success(
                 deadline => return deadline,
             }
         }
+
         since = Instant::now();
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -211,6 +217,7 @@ fn poll_until_success(
         if interrupt.is_requested() {
             return Err(ActionError::Interrupted);
         }
+
         std::thread::sleep(interval.min(left));
         transport.keep_alive()?;
     }
@@ -284,11 +291,13 @@ mod tests {
                 .unwrap(),
             ActionOutcome::Skipped("it is empty".to_owned())
         );
+
         let error =
             execute_with_reply(no(), &HostAction::run("x", ["x"]).require("it is empty", ["y"]))
                 .unwrap_err()
                 .to_string();
         assert!(error.contains("it is empty") && error.contains("ext4 found"), "{error}");
+
         let failed = execute_with_reply(
             FakeReply::exit(1, "cannot open\n"),
             &HostAction::run("x", ["x"]).only_if("it is empty", ["y"]),
@@ -297,6 +306,7 @@ mod tests {
             matches!(failed, Err(ActionError::Command { .. })),
             "the command itself failed: {failed:?}"
         );
+
         let edited = execute_with_reply(
             FakeReply::exit(1, format!("{FILE_CHANGED}\n")),
             &HostAction::run("x", ["x"]),
@@ -319,12 +329,14 @@ mod tests {
                 &|_| {},
             )
         };
+
         for safe in ["true", "false"] {
             assert_eq!(
                 run(safe, "false").unwrap(),
                 ActionOutcome::Skipped("it is needed".to_owned())
             );
         }
+
         let error = run("false", "true").unwrap_err();
         assert!(
             matches!(&error, ActionError::PreconditionFailed { because, found } if because == "it is safe" && found.trim().is_empty()),
@@ -381,6 +393,7 @@ mod tests {
                 Vec::new(),
             )
         }));
+
         let mut transport = fake
             .connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() })
             .unwrap();
@@ -409,11 +422,13 @@ mod tests {
             &world.options,
         )
         .unwrap();
+
         let cost = |name: &str| {
             let mut commands = 0;
             let mut reloads = 0;
             let host = plan.host(name).unwrap();
             assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());
+
             for step in host.stages.iter().flat_map(|s| &s.steps) {
                 let StepOutcome::Actions(actions) = &step.outcome else { continue };
                 let mut left = actions.as_slice();
@@ -431,6 +446,7 @@ mod tests {
                 });
                 reloads += runs.filter(|run| run.argv.iter().any(reads_units)).count();
             }
+
             format!(
                 "{name}: {} actions in {commands} commands, units read {reloads} times",
                 host.actions().count()

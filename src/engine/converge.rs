@@ -89,6 +89,7 @@ pub fn converge_cluster(
         if acted.is_empty() || interrupt.is_requested() || (pass > 1 && !progress) {
             break;
         }
+
         // Only the hosts that were acted on can have changed, and the masters, which are affected
         // by actions on other hosts.
         let to_observe: BTreeSet<String> =
@@ -98,6 +99,7 @@ pub fn converge_cluster(
             record_lost_lock(&mut total, job.cluster, &observed);
             break;
         }
+
         job.replan(observed)?;
         tracing::debug!(
             target: "check",
@@ -114,6 +116,7 @@ pub fn converge_cluster(
             record_unconverged_hosts(&mut total, &job.plan);
         }
     }
+
     let notes = job.plan.notes.into_iter().filter(|note| !shown.contains(note)).collect();
     Ok(ConvergeResult { hosts: total, notes })
 }
@@ -251,6 +254,7 @@ mod tests {
             clear_resolved_failures(&mut total, &single_step_plan(unknown, outcome));
             total["node1"].stopped.is_some()
         };
+
         let unchanged = || StepOutcome::Unchanged("it is as wanted".to_owned());
         assert!(
             !stays(StopKind::Failed, None, unchanged())
@@ -275,6 +279,7 @@ mod tests {
             world.state.clone(),
         )
         .unwrap();
+
         job.plan = single_step_plan(None, pending_outcome());
         let mut fleet = Fleet::new(&world.cluster, &fake, 8);
         let done = converge_cluster(job, &mut fleet, &InterruptFlag::default(), &|_| {}).unwrap();

@@ -61,6 +61,7 @@ impl<'a> Fleet<'a> {
             slot.reconnect_if_needed(connector, node);
             result
         };
+
         let active = &ActiveWorkers { count: Mutex::new(taken.len()), done: Condvar::new() };
         let idle = &mut self.slots;
         let barrier = &StartBarrier::default();
@@ -73,6 +74,7 @@ impl<'a> Fleet<'a> {
                     (node.name.clone(), active.run_then_keep_alive(slot, |slot| work(node, slot)))
                 }));
             }
+
             if idle.values_mut().any(|slot| slot.transport().is_some()) {
                 scope.spawn(move || active.keep_alive(idle.values_mut()));
             }
@@ -191,6 +193,7 @@ impl<'a> Fleet<'a> {
             let mount_points = paths.get(&node.name).map(Vec::as_slice).unwrap_or_default();
             survey::survey_mount_holders(node, transport, mount_points)
         });
+
         for (node, holders) in results {
             match (holders, state.get_mut(&node)) {
                 (Ok(holders), Some(Ok(facts))) => facts.holders = holders,
@@ -213,6 +216,7 @@ impl<'a> Fleet<'a> {
                 .transport()
                 .map(|transport| transport.send_line(if changed { "end" } else { "unchanged" }));
         }
+
         for node in nodes {
             let slot = self.slot(node);
             while Instant::now() < until
@@ -243,11 +247,13 @@ impl<'a> Fleet<'a> {
                 reached?;
                 return semaphore.with_permit(|| survey_host(cluster, node, slot, sink));
             }
+
             let begin = Instant::now();
             let pending_survey =
                 slot.transport().map(|transport| survey::start_survey(cluster, node, transport));
             locks.acquire_in_order(&node.name, slot)?;
             reached?;
+
             let pending_survey = pending_survey.ok_or("the connection is lost")?;
             semaphore.with_permit(|| {
                 read_and_report_facts(node, slot, begin, sink, |transport| {
@@ -255,6 +261,7 @@ impl<'a> Fleet<'a> {
                 })
             })
         });
+
         if locks.is_contended() {
             tracing::debug!(
                 target: "lock",
@@ -430,6 +437,7 @@ mod tests {
         for name in ["node1", "node2", "node3"] {
             fleet.slot(name).connect(&fake, cluster.node(name).unwrap()).unwrap();
         }
+
         let kept_alive = AtomicBool::new(false);
         let keep_alives = |name: &str| fake.host(name).keepalive_count();
         // The work lasts until both other hosts have received a keep-alive, for ten seconds at
@@ -443,6 +451,7 @@ mod tests {
             }
         });
         assert!(kept_alive.into_inner(), "the locks of node1 and node2 would have ended");
+
         // They are the same connections, not new ones.
         assert!(fleet.slot("node1").transport().is_some());
         assert!(
@@ -510,6 +519,7 @@ mod tests {
             let turn = all.iter().position(|name| *name == node.name).unwrap();
             thread::sleep(Duration::from_millis(40) * u32::try_from(turn).unwrap());
         });
+
         let first = all.first().unwrap();
         let seconds = usize::try_from(begin.elapsed().as_secs()).unwrap();
         let keep_alives = fake.host(first).keepalive_count();

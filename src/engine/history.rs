@@ -122,6 +122,7 @@ pub fn parse_runs(mut lines: impl BufRead) -> std::io::Result<(Vec<RecordedRun>,
                 "line {number} exceeds the limit of {MAX_LINE_MIB} MiB: delete that line"
             )));
         }
+
         if line.is_empty() {
             continue;
         }
@@ -136,6 +137,7 @@ pub fn parse_runs(mut lines: impl BufRead) -> std::io::Result<(Vec<RecordedRun>,
                     .ok_or(error)?;
                 serde_json::from_slice(&line[begin..])
             });
+
         match entry {
             Ok(JournalEntry::Begin(begin)) => {
                 positions.insert(begin.run.clone(), runs.len());
@@ -220,6 +222,7 @@ mod tests {
             .map(|n| line(begin_entry(&n.to_string())) + &line(end_entry(&n.to_string())))
             .collect();
         fs::write(&path, lines.concat()).unwrap();
+
         let each = lines[0].len() as u64;
         let read_until = |max_bytes: u64, run_id: &str| {
             let runs = read_recent_runs(&path, max_bytes, |runs| {
@@ -229,6 +232,7 @@ mod tests {
             assert!(runs.iter().all(|run| run.end.is_some()));
             (runs.len(), runs[0].begin.run.clone())
         };
+
         assert_eq!(read_until(16 * each, "199"), (1, "199".to_owned()), "no more than is needed");
         assert_eq!(read_until(16 * each, "197"), (4, "196".to_owned()));
         assert_eq!(

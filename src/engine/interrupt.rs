@@ -88,6 +88,7 @@ impl InterruptFlag {
             signal_hook::flag::register_conditional_shutdown(signal, 130, Arc::clone(&flag))?;
             signal_hook::flag::register(signal, Arc::clone(&flag))?;
         }
+
         // Closing a terminal sends SIGHUP twice: once from its shell, and once from the kernel when
         // the shell has ended.
         if !is_signal_ignored(
@@ -96,6 +97,7 @@ impl InterruptFlag {
         ) {
             signal_hook::flag::register(SIGHUP, Arc::clone(&flag))?;
         }
+
         HAS_LISTENER.store(true, Ordering::SeqCst);
         Ok(Self(flag))
     }

@@ -210,6 +210,7 @@ impl<'a> OperatorLocks<'a> {
         if position.is_none() {
             return progress.refused.as_ref().map_or(Ok(()), |refused| Err(refused.to_string()));
         }
+
         let taken = match (&progress.refused, slot.transport()) {
             (Some(refused), _) => Err(refused.to_string()),
             (None, None) => Ok(()),
@@ -318,6 +319,7 @@ mod tests {
         };
         let mut idle = LocalTransport::new("a");
         assert!(age(&mut idle, "anna") > 1_000_000, "nobody had it before");
+
         release_lock(&mut idle, "unchanged");
         let mut first = LocalTransport::new("a");
         assert!(age(&mut first, "anna") > 1_000_000, "nothing has changed");
@@ -348,6 +350,7 @@ mod tests {
             let answer = take(holder, again, command);
             assert!(answer.starts_with(expected), "{holder} {again}: {answer}");
         }
+
         std::fs::write(dir.path().join("lock.holder"), "eve@desk, grow\n").unwrap();
         assert_eq!(
             take("ben@desk, provision", "again", "end"),
@@ -367,6 +370,7 @@ mod tests {
             start_lock_script(&mut transport, &script, dir.path(), "ben@desk, upgrade", "")
                 .starts_with("held ")
         );
+
         let pid = std::fs::read_to_string(pid).unwrap();
         assert!(
             std::process::Command::new("sh")
@@ -375,6 +379,7 @@ mod tests {
                 .unwrap()
                 .success()
         );
+
         while transport.keep_alive().is_ok() {
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -411,17 +416,20 @@ mod tests {
             release_lock(&mut transport, "end");
             std::fs::read_to_string(file("asked")).unwrap_or_default()
         };
+
         let restore = "ann@desk, restore-meta, since 2026";
         let own = format!("{HOLD_REASON}\nann@desk");
         assert_eq!(renewed(restore, 1800, &own), "hold 3600 restore-meta ann@desk\n");
         let repair = "ann@desk, split-brain resolve, since 2026";
         let its = format!("{REPAIR_HOLD_REASON}\nann@desk");
         assert_eq!(renewed(repair, 1800, &its), "hold 3600 split-brain resolve ann@desk\n");
+
         let advised = format!("{TWO_MASTERS_HOLD_REASON}\nroot@node2");
         assert_eq!(renewed(repair, 1800, &advised), "hold 3600 two-masters root@node2\n");
         for (holder, other) in [(repair, &own), (restore, &its), (restore, &advised)] {
             assert_eq!(renewed(holder, 1800, other), "");
         }
+
         assert_eq!(renewed(restore, 3500, &own), "", "there is time");
         assert_eq!(renewed(restore, 1800, "new switch\nann@desk"), "");
         assert_eq!(

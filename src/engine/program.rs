@@ -120,6 +120,7 @@ mod tests {
             }));
             requests.iter().map(|request| !request.stdin.is_empty()).collect::<Vec<_>>()
         };
+
         assert_eq!(sent(&wait, std::env::consts::ARCH), [false, true, false, false]);
         assert_eq!(sent(&wait, ""), [false, false, false]);
         assert_eq!(
@@ -127,6 +128,7 @@ mod tests {
             [false, true, false]
         );
         assert_eq!(sent(&HostAction::run("x", ["true"]), std::env::consts::ARCH), [false]);
+
         let (result, requests) = execute_on_fake_node(&wait, "s390x");
         assert!(result.unwrap_err().contains("CPU architecture s390x") && requests.len() == 1);
     }

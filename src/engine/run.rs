@@ -174,6 +174,7 @@ impl<'a> StageBoard<'a> {
                 (earlier || (in_turn && !other.has_exclusive_commands_in(&stage.id)))
                     && other.has_work_in_stage(&stage.id)
             });
+
         let before = before.map(|host| (&stage.id, host));
         let after = stage.after.iter().flat_map(|id| self.hosts_of(id).map(move |host| (id, host)));
         for (id, host) in before.chain(after) {
@@ -189,6 +190,7 @@ impl<'a> StageBoard<'a> {
                 None => return StageReadiness::Waiting(format!("{id} on {}", host.node)),
             }
         }
+
         for id in &stage.after_any {
             let mut reasons = Vec::new();
             let mut succeeded = 0;
@@ -243,6 +245,7 @@ impl<'a> StageBoard<'a> {
                 }
                 StageReadiness::Waiting(_) => {}
             }
+
             if interrupt.is_requested() {
                 return Err((StopKind::Interrupted, "stopped by the operator".to_owned()));
             }
@@ -293,11 +296,13 @@ pub fn roll_back_plan(
                 })
         })
     };
+
     // A lost connection or an expired lock must not prevent the rollback. Dead connections are
     // dropped here, and a new one takes the lock again.
     for host in &plan.hosts {
         let _ = fleet.slot(&host.node).keep_alive();
     }
+
     let mut total = HostResults::new();
     for stage in plan.stages.iter().rev().filter(|s| !s.undo.is_empty()) {
         let id = format!("undo {}", stage.id);
@@ -309,6 +314,7 @@ pub fn roll_back_plan(
                 stages: vec![HostStage { id: id.clone(), steps, undo: Vec::new() }],
             })
         };
+
         let hosts = plan.hosts.iter().filter_map(back).collect();
         debug!(target: "stage", stage = stage.id, "rolling back on the hosts that began it");
         let alone = PlaybookStage {
@@ -323,6 +329,7 @@ pub fn roll_back_plan(
             hosts,
             notes: Vec::new(),
         };
+
         // An interrupt that stopped the run must not stop the rollback halfway.
         for (node, result) in execute_plan(&back, fleet, &InterruptFlag::default(), sink) {
             let sum = total.entry(node).or_default();
@@ -412,6 +419,7 @@ impl HostWorker<'_> {
                 result.stopped = Some(stopped);
                 break;
             }
+
             debug!(target: "stage", node = self.node.name, stage = planned.id, "finished");
             self.board.finish_stage(&self.node.name, &planned.id, Ok(()));
         }
@@ -476,6 +484,7 @@ impl HostWorker<'_> {
         else {
             return Ok(());
         };
+
         let Some(stage) = self.stage_definition(&planned.id) else { return Ok(()) };
         for other in later
             .iter()
@@ -487,6 +496,7 @@ impl HostWorker<'_> {
             if !self.board.is_long_wait(stage, self.host) {
                 break;
             }
+
             debug!(
                 target: "stage",
                 node = self.node.name,
@@ -494,6 +504,7 @@ impl HostWorker<'_> {
                 waiting = planned.id,
                 "started ahead of its turn"
             );
+
             let ended = self.run_steps(other, &other.steps, slot, result);
             // On a new connection, a master would continue without the operator lock.
             if ended.is_err() && (slot.transport().is_none() || self.interrupt.is_requested()) {
@@ -501,6 +512,7 @@ impl HostWorker<'_> {
             }
             ahead.insert(other.id.clone(), ended);
         }
+
         let waiting = |dependency: String| {
             self.emit(EngineEventKind::Waiting { stage: planned.id.clone(), dependency })
         };
@@ -513,6 +525,7 @@ impl HostWorker<'_> {
         else {
             return Ok(());
         };
+
         let conditions: BTreeSet<&[String]> = self
             .host
             .exclusive_commands_in(&planned.id)
@@ -562,6 +575,7 @@ impl HostWorker<'_> {
                     }
                 }
             }
+
             if commit == Some(step.name) {
                 debug!(
                     target: "stage",
@@ -594,6 +608,7 @@ impl HostWorker<'_> {
             reason,
             kind,
         };
+
         // The connection is checked even if there was no wait: while mfsctl is suspended (Ctrl-Z)
         // or its computer sleeps, the operator lock expires although the connection survives.
         let permit = self
@@ -608,6 +623,7 @@ impl HostWorker<'_> {
                 "stopped by the operator before this action".to_owned(),
             ));
         }
+
         let begin = Instant::now();
         self.emit(EngineEventKind::Started { stage: stage.to_owned(), title: title(0) });
         let (done, error) = match slot.connect(self.connector, self.node) {
@@ -618,6 +634,7 @@ impl HostWorker<'_> {
             }
             Err(error) => (Vec::new(), Some(error.into())),
         };
+
         drop(permit);
         let time_per_action =
             begin.elapsed() / u32::try_from(done.len()).unwrap_or(u32::MAX).max(1);
@@ -635,6 +652,7 @@ impl HostWorker<'_> {
                 elapsed: time_per_action,
             });
         }
+
         let Some(error) = error else { return Ok(()) };
         let kind = match &error {
             ActionError::Interrupted => StopKind::Interrupted,

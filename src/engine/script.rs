@@ -95,6 +95,7 @@ pub fn build_request(action: &HostAction) -> CommandRequest {
         }
         ActionKind::Write(write) => build_write_request([write]),
     };
+
     if action.is_guarded() || !action.cleared_markers.is_empty() {
         request.argv = vec![
             "sh".to_owned(),
@@ -137,6 +138,7 @@ pub fn build_write_request<'a>(files: impl IntoIterator<Item = &'a ManagedFile>)
         "mfsctl-write".to_owned(),
         PENDING_DIR.to_owned(),
     ];
+
     let mut stdin = Vec::new();
     let mut deadline = Duration::from_secs(50);
     for write in files {
@@ -190,6 +192,7 @@ fn wrap_with_guard_and_markers(action: &HostAction, command: &str) -> String {
         let _ =
             writeln!(script, "{condition} </dev/null >&2 || {{ echo '{marker}' >&2; exit 1; }}");
     }
+
     let _ = writeln!(script, "{command}\nstatus=$?");
     if !action.cleared_markers.is_empty() {
         let markers: Vec<String> =
@@ -202,6 +205,7 @@ fn wrap_with_guard_and_markers(action: &HostAction, command: &str) -> String {
             shell::shell_join(&markers)
         );
     }
+
     script.push_str("exit $status\n");
     script
 }
@@ -271,6 +275,7 @@ mod tests {
         for file in [&path, &real] {
             std::fs::create_dir(file.parent().unwrap()).unwrap();
         }
+
         std::fs::write(&real, "old\n").unwrap();
         // An extended attribute, as SELinux or an administrator may set it.
         let label = |words: &[&str]| {
@@ -280,6 +285,7 @@ mod tests {
                 .status()
                 .is_ok_and(|ended| ended.success())
         };
+
         let is_labelled = label(&["-n", "user.note", "-v", "keep"]);
         symlink("../data/hosts", &path).unwrap();
         assert!(run_locally(&write_action(&path, "new\n", Some("old\n"))).success());
@@ -292,6 +298,7 @@ mod tests {
             "old\n"
         );
         assert_eq!(std::fs::read_dir(real.parent().unwrap()).unwrap().count(), 1);
+
         // An owner without a name, as on files that came from another machine.
         if std::fs::metadata(&real).unwrap().uid() == 0 {
             std::os::unix::fs::chown(&real, Some(54321), Some(54321)).unwrap();
@@ -301,6 +308,7 @@ mod tests {
             assert!(run_locally(&file).success());
             assert_eq!(std::fs::metadata(&real).unwrap().uid(), 54321);
         }
+
         std::fs::remove_file(&path).unwrap();
         symlink("/dev/null", &path).unwrap();
         let output = run_locally(&write_action(&path, "x", None));
@@ -323,6 +331,7 @@ mod tests {
                 .status()
                 .is_ok_and(|ended| ended.success())
         };
+
         // Not every file system supports this attribute, and not every container may set it.
         if chattr("+i") {
             let output = run_locally(&write_action(&path, "new\n", Some("old\n")));
@@ -356,6 +365,7 @@ mod tests {
                 .mode()
                 & 0o7777
         };
+
         assert_eq!(
             backup_mode("fstab", "mfsmount /data fuse mfsmaster=m,mfspassword=x 0 0\n"),
             0o640
@@ -418,6 +428,7 @@ mod tests {
                 write_action(&at("three"), "", None),
             ]
         };
+
         let put = |actions: &[HostAction]| {
             LocalTransport::new("here")
                 .run(&build_write_request(actions.iter().filter_map(as_plain_write)))
@@ -431,6 +442,7 @@ mod tests {
             (std::fs::read(at("one")).unwrap(), at("sub/two").exists(), at("three").exists()),
             (vec![0xd6, 0, b'\n'], false, false)
         );
+
         let output = put(&files(None));
         assert!(
             output.success() && output.stdout.is_empty() && output.stderr.is_empty(),
@@ -441,6 +453,7 @@ mod tests {
             (std::fs::read(at("sub/two")).unwrap(), std::fs::read(at("three")).unwrap()),
             (b"no newline".to_vec(), Vec::new())
         );
+
         let guarded = write_action(&at("four"), "x", None).only_if("always", ["true"]);
         assert!(
             as_plain_write(&guarded).is_none()

@@ -245,6 +245,7 @@ pub fn block_device_probe_inspecting(
                    echo \"on ${k%%/*} ${s##*/}\"\n\
                    done\n";
         script += READ_ENDS_FUNCTION;
+
         // blkid and wipefs of Enterprise Linux 7 are older than Ceph's BlueStore.
         script += "probe() {\n\
                    echo \"$1 $2\"\n\
@@ -256,6 +257,7 @@ pub fn block_device_probe_inspecting(
                    ! dd if=\"$2\" bs=512 count=1 2>/dev/null | grep -qa '^bluestore block device' \
                    || echo '0x0,,,ceph_bluestore'\n\
                    }\n";
+
         // Identifiers that different disks may share are left out: tgtd's own, and those of VMware
         // and Hyper-V disks, which their copies keep.
         script += &format!(
@@ -291,6 +293,7 @@ pub fn block_device_probe_inspecting(
             shell::shell_join(devices)
         );
     }
+
     if !inspected.is_empty() {
         // In parallel, because each hard disk needs half a second. The pipe keeps the lines whole.
         let list = shell::shell_join(inspected);
@@ -300,6 +303,7 @@ pub fn block_device_probe_inspecting(
              cat\n"
         );
     }
+
     if include_lvm {
         // LVM may name a device by a link to it, whereas scans have links resolved. Of a RAID, thin
         // or cached volume, `pvs` lists only the hidden parts, in brackets.
@@ -320,6 +324,7 @@ pub fn block_device_probe_inspecting(
                    echo failed ;; esac\n\
                    fi\n";
     }
+
     if !script.is_empty() {
         // dash's built-in `echo` interprets backslashes, which names may contain.
         let all = shell::shell_quote(&format!("echo() {{ printf '%s\\n' \"$*\"; }}\n{script}:\n"));
@@ -338,10 +343,12 @@ pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> 
     }
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
     let mut blocks = BlockDeviceFacts::default();
+
     // A section marker counts only at the beginning of a line, because names and labels may contain
     // the same characters.
     let output = format!("\n{output}");
     let mut sections = output.split("\n@ ");
+
     // Without disks and LVM only a line end is left.
     for line in sections.next().unwrap_or_default().lines().filter(|line| !line.is_empty()) {
         if let Some((kname, parent)) =
@@ -354,6 +361,7 @@ pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> 
                 .push(parse_lsblk_line(line).ok_or_else(|| error("a line of lsblk -P", line))?);
         }
     }
+
     for section in sections {
         let (name, body) = section.split_once('\n').unwrap_or((section, ""));
         if name == "lvm" {
@@ -449,6 +457,7 @@ fn parse_device_scan(body: &str) -> Option<DeviceScan> {
             reading_tags = true;
             continue;
         }
+
         let disk = whole.as_mut()?;
         let scan = if disk.partitions.is_empty() { disk } else { disk.partitions.last_mut()? };
         match pair {
@@ -525,6 +534,7 @@ mod tests {
         assert_eq!(part.tags["PART_ENTRY_TYPE"], GPT_LVM);
         assert_eq!(blocks.physical_volume("/dev/ubdb1").unwrap().vg, "vgdrbr");
         assert_eq!(blocks.volume_group("vgdrbr").unwrap().extent, 4 << 20);
+
         let lv = blocks.logical_volume("vgdrbr", "mfs").unwrap();
         assert!(lv.is_active() && lv.size == 536_870_912);
         assert_eq!(blocks.scans["/dev/vgdrbr/mfs"].signature_type(), Some("drbd"));
@@ -532,6 +542,7 @@ mod tests {
             blocks.scans["/dev/drbd0"].unreadable.as_deref(),
             Some("/dev/drbd0: Wrong medium type")
         );
+
         let names: Vec<&str> =
             blocks.device_tree("/dev/ubdb").iter().map(|d| d.name.as_str()).collect();
         assert_eq!(names, ["ubdb", "ubdb1", "vgdrbr-mfs", "drbd0"]);
@@ -601,6 +612,7 @@ mod tests {
              PTTYPE=gpt\n\
              status 0\n"
         ));
+
         assert_eq!(
             [("/dev/sdb", "/dev/sdb4"), ("/dev/sdc", "/dev/sdc4")]
                 .map(|(disk, part)| blocks.is_same_device(disk, part)),
@@ -622,6 +634,7 @@ mod tests {
              place 0 204800\n\
              @ lvm\n  /dev/sdb|||0|0|||\n  /dev/sdb|||0|0|[pvmove0]|0|pwi\n",
         );
+
         let probe = &blocks.scans["/dev/sdb"];
         assert!(probe.ambivalent && probe.unreadable.is_none() && !probe.is_empty());
         assert_eq!(probe.signatures, ["LVM2_member", "ext4"]);
@@ -779,6 +792,7 @@ mod tests {
         let known = Some("naa.600a098038303634".to_owned());
         assert_eq!(wwid("device/wwid", "naa.600a098038303634\n"), known);
         assert_eq!(wwid("dm/uuid", "mpath-3600a098038303634\n"), known);
+
         for other in [
             "naa.5000c500a1b2c3d4\n",
             "naa.6000c2912345678\n",

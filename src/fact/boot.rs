@@ -86,6 +86,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, content).unwrap();
         }
+
         let relocate = |script: &str| {
             ["/proc/", "/boot/", "/run/", "/etc/"]
                 .iter()
@@ -97,6 +98,7 @@ mod tests {
             ("needs-restarting", "exit 127"),
             ("dnf", "exit 1"),
         ];
+
         defaults
             .iter()
             .chain(programs)
@@ -124,6 +126,7 @@ mod tests {
             ),
             ("6.1.0-10", None, true)
         );
+
         let current = BootFacts::parse("id=abc\nnext=6.1.0-9\ndrbd=8.4.11\n").unwrap();
         assert_eq!(observe(&images, &[("grubby", "echo /boot/vmlinuz-6.1.0-9")]), current);
         assert_eq!(observe(&[], &[]), current);

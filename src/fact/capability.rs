@@ -322,12 +322,14 @@ mod tests {
             !facts_with_package("debian", "12", "keepalived", "1:1.3.5-1")
                 .has_capability(&TRACK_FILE)
         );
+
         let focal = facts_with_package("ubuntu", "20.04", "", "");
         assert!(
             !focal.has_capability(&TRACK_FILE)
                 && focal.has_capability(&LOOPBACK_ADDRESS)
                 && facts_with_package("ubuntu", "22.04", "", "").has_capability(&TRACK_FILE)
         );
+
         let bionic = facts_with_package("ubuntu", "18.04", "", "");
         let buster = facts_with_package("debian", "10", "", "");
         assert!(
@@ -336,6 +338,7 @@ mod tests {
                 && !buster.has_capability(&TRACK_FILE)
                 && buster.has_capability(&LOOPBACK_ADDRESS)
         );
+
         for (os, version, can) in [
             ("rhel", "9.3", false),
             ("debian", "11", false),
@@ -405,6 +408,7 @@ mod tests {
             of(all, drbd_resize_loses_activity_log),
             ["9.1.19", "9.1.23", "9.2.8", "9.2.14"]
         );
+
         let all =
             ["8.4.11", "9.1.23", "9.2.15", "9.2.16", "9.2.18", "9.2.19", "9.3.0", "9.3.2", "9.3.3"];
         assert_eq!(of(all, drbd_resize_may_deadlock), ["9.2.16", "9.2.18", "9.3.0", "9.3.2"]);

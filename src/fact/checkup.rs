@@ -127,6 +127,7 @@ pub fn checkup_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
         String::new()
     });
     args.extend(layout::secret_files(cluster, node));
+
     // The versions of these files from before mfsctl may contain a secret too.
     args.extend(
         [layout::storage::FSTAB, layout::high_availability::DRBD_COMMON].map(str::to_owned),
@@ -209,6 +210,7 @@ mod tests {
                     torn /data/drbd/mfs/changelog.3.mfs\n\
                     file 644 /etc/mfs/mfsmaster.cfg.mfsctl-previous\n\
                     file 640 /etc/a b.mfsctl-previous\n";
+
         let facts = parse_checkup(text).unwrap();
         assert_eq!(facts.mtu, Some(("vec0".into(), 1500)));
         assert_eq!(
@@ -220,6 +222,7 @@ mod tests {
         assert_eq!(facts.torn_changelogs.len(), 1);
         assert_eq!(facts.world_readable_secrets, ["/etc/mfs/mfsmaster.cfg.mfsctl-previous"]);
         assert_eq!(facts.firewall, ["-P INPUT DROP"]);
+
         for malformed in ["mtu vec0\n", "surprise x\n", "name host\n", "alone\n", "file rw x\n"] {
             assert!(parse_checkup(malformed).is_err(), "{malformed}");
         }
@@ -260,6 +263,7 @@ mod tests {
             (".mfsmaster_info.txt", "AUTH_CODE = x\n"),
             ("packaged.mfsctl-previous", "# AUTH_CODE = x\n"),
         ]);
+
         dir.symlink("lost", "/nowhere");
         let args = [
             "127.0.0.1",
@@ -272,6 +276,7 @@ mod tests {
             &dir.path_of("packaged"),
         ]
         .map(str::to_owned);
+
         let script =
             format!("q() {{\nset -- {}\n{SCRIPT}\n}}\nq </dev/null\n", shell::shell_join(&args));
         let out = std::process::Command::new("sh").arg("-c").arg(script).output().unwrap();
@@ -312,6 +317,7 @@ mod tests {
             ("write", "keepalived"),
             ("read", "sshd"),
         ];
+
         let log: String =
             log.into_iter().map(|(permission, command)| denied(permission, command)).collect();
         let dir = FakeNodeDir::with_programs(&[

@@ -138,6 +138,7 @@ pub fn parse_disks(output: &str) -> Result<Vec<DiscoveredDisk>, FactError> {
             _ => return Err(error()),
         }
     }
+
     for disk in &mut disks {
         let real = mapper_links
             .iter()
@@ -176,6 +177,7 @@ mod tests {
              same /dev/dm-3 /dev/mapper/mpatha\n",
         )
         .unwrap();
+
         let actual: Vec<_> = disks
             .iter()
             .map(|d| (d.path.as_str(), d.stable_path(), d.size, d.model.as_str()))
@@ -206,6 +208,7 @@ mod tests {
              disk /dev/vda 9 \n",
         )
         .unwrap();
+
         let temporary: Vec<&str> = disks
             .iter()
             .filter(|disk| disk.is_ephemeral())
@@ -227,6 +230,7 @@ mod tests {
             "devices/virtual/nvme-subsystem/nvme-subsys0/nvme0n1/device/nvme0/transport",
             "pcie\n",
         );
+
         let cases = [
             ("pci0000:00/ata1/host0/target0:0:0/0:0:0:0/block/sda", DiskOrigin::Local),
             ("platform/host3/session1/target3:0:0/3:0:0:1/block/sdb", DiskOrigin::Network),
@@ -239,6 +243,7 @@ mod tests {
             ("virtual/block/md0", DiskOrigin::Local),
             ("virtual/block/md1", DiskOrigin::Network),
         ];
+
         let name = |path: &'static str| path.rsplit('/').next().unwrap();
         for (path, _) in cases {
             sys.write(&format!("devices/{path}/size"), "2048\n");
@@ -250,6 +255,7 @@ mod tests {
                 &sys.path_of(&format!("block/{member}")),
             );
         }
+
         let disks = parse_disks(&run_shell(
             &disk_probe().script.replace("/sys/block", &sys.path_of("block")),
         ))

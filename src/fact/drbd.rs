@@ -212,6 +212,7 @@ pub fn parse_drbd_facts(output: &str) -> Result<DrbdFacts, FactError> {
         let body: Vec<&str> = lines.take_while(|l| !l.starts_with('@')).collect();
         Some(body.join("\n")).filter(|t| !t.trim().is_empty())
     };
+
     let line =
         |name: &str| section(name).and_then(|t| t.lines().next().map(|l| l.trim().to_owned()));
     let status = drbd_status::parse_drbd_status(
@@ -228,6 +229,7 @@ pub fn parse_drbd_facts(output: &str) -> Result<DrbdFacts, FactError> {
         Some("no answer") => BackingContent::Unreadable,
         Some(other) => BackingContent::Other(other.to_owned()),
     };
+
     Ok(DrbdFacts {
         status,
         module_on_disk: line("available"),
@@ -331,6 +333,7 @@ mod tests {
              [  449.630000] drbd mfs: Authentication of peer failed\n",
             captured_proc_drbd("wrong-secret")
         );
+
         let facts = parse_ok(&text);
         let resource = facts.resource(&testing::reference_cluster()).unwrap();
         assert_eq!(
@@ -350,11 +353,13 @@ mod tests {
         let healed = "block drbd0: Split-Brain detected, manually solved. Sync from this node\n";
         assert_eq!(log(&format!("{secret}{agreed}")), Vec::<String>::new());
         assert_eq!(log(&format!("{split}{agreed}{healed}")), Vec::<String>::new());
+
         let attached = "drbd mfs/0 drbd0 node2: Split-Brain detected during attach, 1 \
                         primary(ies), automatically resolved. Sync from this node";
         assert_eq!(log(attached), Vec::<String>::new());
         assert_eq!(log(&format!("{secret}{agreed}{split}")), [split.trim_end()]);
         assert_eq!(log(&format!("{agreed}{secret}")), [secret.trim_end()]);
+
         // A flapping link, and a peer that has no secret at all.
         let broken = "drbd mfs: Authentication of peer failed, trying again.\n";
         let none = "drbd mfs: expected AuthChallenge packet, received: P_PROTOCOL\n";
@@ -396,12 +401,14 @@ mod tests {
         let probe = first_master_script().replace("/etc/drbd.d/", &dir.path_of(""));
         let defined = || parse_ok(&run_shell(&probe)).other_resource_config;
         assert_eq!(defined(), "");
+
         put("web.res");
         let text = defined();
         assert!(
             text.contains("device /dev/drbd0;") && !text.contains("a;b") && !text.contains("plain"),
             "{text}"
         );
+
         put("mfs.res");
         assert_eq!(defined(), "");
     }
@@ -422,6 +429,7 @@ mod tests {
                 .unwrap()
                 .success()
         };
+
         assert!(is_recognized([0x83, 0x74, 0x02, 0x6d]));
         assert!(
             !is_recognized([0x83, 0x74, 0x02, 0x6b]) && !is_recognized([0; 4]),
@@ -456,6 +464,7 @@ mod tests {
             let script = format!("cd '{dir}'; {setup}\n{modinfo}\n{probe}");
             parse_ok(&run_shell(&script)).next_kernel_without_drbd
         };
+
         let reported = |running: &str, with_drbd: &str| {
             reported_with_default(running, with_drbd, "6.1.0-10-amd64")
         };

@@ -360,6 +360,7 @@ mod tests {
                 s.speed_kib_s.unwrap()
             )
         });
+
         format!(
             "{} {}/{} {}/{} {} {:?} oos={}{sync}",
             r.connection,
@@ -393,6 +394,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(status.version.as_deref(), Some("9.1.16"));
+
         let r = status.resource("mfs", 0).unwrap();
         assert_eq!(r.peer_name.as_deref(), Some("node2"));
         assert_eq!(
@@ -404,6 +406,7 @@ mod tests {
             (r.other_peers[0].name.as_str(), &r.other_peers[0].disk),
             ("node3", &DrbdDataState::Diskless)
         );
+
         let sync = r.sync.clone().unwrap();
         assert_eq!(
             sync,

@@ -91,6 +91,7 @@ pub fn parse_file_facts(paths: &[String], output: &str) -> Result<FileFacts, Fac
         let [kind, mode, owner, group, size, path] = fields[..] else {
             return Err(error("a stat line", line));
         };
+
         let mode = u32::from_str_radix(mode, 8).map_err(|_| error("an octal mode", line))?;
         let meta = FileAttributes { mode, owner: owner.to_owned(), group: group.to_owned() };
         let size: u64 = size.parse().map_err(|_| error("a size", line))?;
@@ -108,6 +109,7 @@ pub fn parse_file_facts(paths: &[String], output: &str) -> Result<FileFacts, Fac
         };
         files.0.insert(path.to_owned(), fact);
     }
+
     if !rest.is_empty() {
         return Err(error("files that changed while they were read", stats));
     }
@@ -128,6 +130,7 @@ mod tests {
             ("dir/file", ""),
         ]);
         dir.write("bytes", b"\xff\0Z\xc3\xbc");
+
         let paths = ["missing", "a b'c", "dir", "bytes", "empty", "no newline"]
             .map(|name| dir.path_of(name));
         let out = std::process::Command::new("sh")
@@ -162,6 +165,7 @@ mod tests {
         let set_mode = |name: &str, mode| {
             std::fs::set_permissions(dir.path_of(name), PermissionsExt::from_mode(mode)).unwrap()
         };
+
         // The directory can be listed, but only root can examine what is in it.
         set_mode("", 0o755);
         set_mode("etc", 0o444);
@@ -169,6 +173,7 @@ mod tests {
         if rustix::process::geteuid().is_root() {
             shell.uid(65534);
         }
+
         let output = shell.arg("-c").arg(file_probe(&paths).script).output().unwrap();
         set_mode("etc", 0o755);
         let files = parse_file_facts(&paths, &String::from_utf8_lossy(&output.stdout)).unwrap();

@@ -155,6 +155,7 @@ mod tests {
                     filter; policy accept;\n\t\ttcp dport 25 drop\n\t}\n\
                     }";
         assert_eq!(probe_ruleset(open, "").backend, FirewallBackend::Inactive);
+
         let strict = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority \
                       filter; policy drop;\n\t\ttcp dport 9421 accept comment \"mfsctl: \
                       9421/tcp\"\n\t}\n\
@@ -162,10 +163,12 @@ mod tests {
         let firewall = probe_ruleset(strict, "");
         assert_eq!(firewall.backend, FirewallBackend::Nftables("inet filter input".into()));
         assert_eq!(firewall.runtime_rules, ["tcp dport 9421 accept comment \"mfsctl: 9421/tcp\""]);
+
         let theirs = "\t\tip saddr 10.0.0.0/24 tcp dport 9421 counter packets 3 bytes 180 \
                       accept\n\t\tip saddr 10.0.0.9 drop\n\t}";
         let firewall = probe_ruleset(&strict.replacen("\t}", theirs, 1), "");
         assert_eq!(firewall.runtime_rules[1..], ["ip saddr 10.0.0.0/24 tcp dport 9421 accept"]);
+
         // Enterprise Linux keeps these rules in a separate chain. A rule after the final reject
         // never applies.
         let apart = "table inet filter {\n\tchain allow {\n\t\ttcp dport 9421 ip saddr 10.0.0.0/24 \
@@ -178,6 +181,7 @@ mod tests {
             probe_ruleset(apart, "").runtime_rules,
             ["tcp dport 9421 ip saddr 10.0.0.0/24 accept"]
         );
+
         let last = "table inet fw {\n\tchain in4 {\n\t\ttype filter hook input priority 0; policy \
                     accept;\n\t\tcounter packets 3 bytes 180 reject with icmpx \
                     admin-prohibited\n\t}\n\
@@ -186,10 +190,12 @@ mod tests {
             probe_ruleset(last, "").backend,
             FirewallBackend::Nftables("inet fw in4".into())
         );
+
         let legacy = "table ip filter {\n\tchain INPUT {\n\t\ttype filter hook input priority \
                       filter; policy drop;\n\t}\n\
                       }";
         assert_eq!(probe_ruleset(legacy, "").backend, FirewallBackend::Iptables);
+
         // As Enterprise Linux ships it in /etc/nftables/main.nft.
         let svc = "table inet nftables_svc {\n\tchain INPUT {\n\t\ttype filter hook input priority \
                    filter + 20; policy accept;\n\t\tjump allow\n\t\treject with icmpx \
@@ -199,6 +205,7 @@ mod tests {
             probe_ruleset(svc, "").backend,
             FirewallBackend::Nftables("inet nftables_svc INPUT".into())
         );
+
         let chain = |family: &str| {
             format!(
                 "table {family} filter {{\n\tchain input {{\n\t\ttype filter hook input priority \
@@ -250,6 +257,7 @@ mod tests {
                  esac",
             ),
         ];
+
         let firewall = run_probe_in(&FakeNodeDir::with_programs(&programs));
         assert_eq!(firewall.backend, FirewallBackend::Firewalld("public".into()));
         let internal = [
@@ -292,6 +300,7 @@ mod tests {
                 ),
             ),
         ]);
+
         let rules = |ufw: &str| {
             dir.write("ufw.conf", format!("ENABLED={ufw}\n"));
             run_probe_in(&dir).runtime_rules

@@ -396,6 +396,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             _ => return Err(error("a known key")),
         }
     }
+
     for line in lacks {
         facts
             .readiness
@@ -422,6 +423,7 @@ mod tests {
             parse_ha_agent_facts("newest yes\n").unwrap().has_newest_data
                 && parse_ha_agent_facts("older yes\n").unwrap().peer_has_newer_data
         );
+
         let witnesses = |text: &str| parse_ha_agent_facts(text).unwrap().witnesses;
         assert_eq!(
             [
@@ -431,11 +433,13 @@ mod tests {
             ],
             [Some((1, 3)), None, None]
         );
+
         let in_doubt = |text: &str| parse_ha_agent_facts(text).unwrap().majority_in_doubt;
         assert_eq!(
             [in_doubt("minority once\n"), in_doubt("minority told\n"), in_doubt("")],
             [true, false, false]
         );
+
         let after = |seconds: u64| in_doubt(&format!("witnesses {seconds} 1 3\nminority once\n"));
         assert!(after(70) && !after(100), "it did not ask again");
         let moved = parse_ha_agent_facts(
@@ -444,6 +448,7 @@ mod tests {
         .unwrap();
         assert_eq!(moved.addresses, [Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(10, 0, 0, 2)]);
         assert_eq!(moved.connected, [(Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(10, 0, 0, 9))]);
+
         let held = parse_ha_agent_facts("hold 95 new switch\nhold-by ann@desk\n").unwrap();
         assert_eq!(
             held.hold,
@@ -453,11 +458,13 @@ mod tests {
                 set_by: "ann@desk".into()
             })
         );
+
         let full = parse_ha_agent_facts("space full 3 505 0\n").unwrap().space.unwrap();
         assert_eq!(
             (full.state, full.free_mib, full.reserve_mib),
             (crate::fact::ha_report::SpaceState::Full, 3, 0)
         );
+
         let lacking = |text: &str| {
             parse_ha_agent_facts(text).unwrap().space.and_then(|space| space.needed_mib)
         };
@@ -466,6 +473,7 @@ mod tests {
             [None, Some(900)]
         );
         assert_eq!(lacking("tight 900\n"), None);
+
         let tried = parse_ha_agent_facts(
             "tried fails\n\
              refuses mfsmaster would not start: no exports defined !!!\n\
@@ -477,6 +485,7 @@ mod tests {
             ["mfsmaster would not start: no exports defined !!!"]
         );
         assert_eq!(tried.accounts.get("shop"), Some(&(998, 997)));
+
         let untried = parse_ha_agent_facts("tried untried 90000 KiB of memory are available\n")
             .unwrap()
             .trial
@@ -485,6 +494,7 @@ mod tests {
             (untried.skipped_reason.as_deref(), untried.rejections.len()),
             (Some("90000 KiB of memory are available"), 0)
         );
+
         let ready = parse_ha_agent_facts("ready 41\nlacks account there is no user mfs\n")
             .unwrap()
             .readiness
@@ -493,6 +503,7 @@ mod tests {
             (ready.age, ready.obstacles[0].kind.as_str(), ready.obstacles[0].reason.as_str()),
             (41, "account", "there is no user mfs")
         );
+
         let unsent = parse_ha_agent_facts("unsent ops@example.com\nunsent webhook\n")
             .unwrap()
             .failing_alert_recipients;
@@ -515,6 +526,7 @@ mod tests {
             let facts = parse_ha_agent_facts(&run_shell(&script)).unwrap();
             (facts.has_older_data(), facts.has_newest_data)
         };
+
         assert_eq!(observe(&|_| ()), (false, false));
         assert_eq!(observe(&|dir| dir.write("var/older", "")), (false, false));
         // A directory fails when it is read, and a link to itself when it is examined.
@@ -540,6 +552,7 @@ mod tests {
             ))
             .unwrap()
         };
+
         let facts = observe();
         assert_eq!(facts.unhealthy_reason(), Some(UnhealthyReason::NoQuorum));
         assert_eq!(facts.codes.classify::<ConfigProblem>("line 4"), ConfigProblem::ExportIgnored);
@@ -550,10 +563,12 @@ mod tests {
             .iter()
             .filter_map(|lack| lack.volume_problem)
             .collect();
+
         assert_eq!(problems, [VolumeProblem::MountPointInUse, VolumeProblem::DiskUnreadable]);
         // A released version replaces the message and leaves the code.
         dir.write("run/why", "stopped on purpose since 2026 by ann: new rack\n");
         assert_eq!(observe().unhealthy_reason(), Some(UnhealthyReason::StoppedByOperator));
+
         dir.write("run/health", "0\n");
         assert_eq!(observe().unhealthy_reason(), None);
     }
@@ -570,6 +585,7 @@ mod tests {
             (facts.warm_standby, facts.is_warm_status_stale)
         };
         assert_eq!(observe(), (None, false));
+
         for (updated_at, is_stale) in [(100, false), (99, true)] {
             // The reason has a backslash, and the last line has no line feed.
             let text = format!(
@@ -581,6 +597,7 @@ mod tests {
             dir.write("run/warm-standby", &text);
             assert_eq!(observe(), (Some(WarmStandbyStatus::parse(&text).unwrap()), is_stale));
         }
+
         dir.write("run/warm-standby", "state=of-a-newer-version\nupdated_at=130\n");
         assert_eq!(observe(), (None, false));
     }
@@ -603,6 +620,7 @@ mod tests {
             observe(format!("1 {installed} {installed}\n")),
             (Some(false), LEASE_EXPIRED_MESSAGE.to_owned())
         );
+
         for lease in [
             format!("99999999999 {installed} {installed}\n"),
             format!("1 7 {installed}\n"),
@@ -642,6 +660,7 @@ mod tests {
             .unwrap()
             .corruption
         };
+
         assert_eq!(after(":"), None);
         let record = after(&format!(
             "echo '1795342933 m1 XFS (drbd0): Unmount and run xfs_repair' >{var}/corruption"

@@ -394,6 +394,7 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
             }
         }
     }
+
     let obstacles =
         obstacles.into_iter().filter_map(|line| PromotionObstacle::parse(line, &codes)).collect();
     let required = |key: &str| {
@@ -409,6 +410,7 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
         let reason = required(key)?;
         Ok(seconds_left.map(|seconds_left| TimedSuspension { seconds_left, reason, set_by }))
     };
+
     Ok(HaReport {
         node: required("node")?,
         requested_role: required("wish")?,
@@ -525,6 +527,7 @@ mod tests {
             ]
         );
         assert_eq!(with("votes=busy\n"), None);
+
         let change = |line: &str| {
             parse_ha_report(&format!("{ACTIVE}{line}")).unwrap().witness_change_pending
         };
@@ -542,6 +545,7 @@ mod tests {
             ready("ready_age=12\n"),
             Some(StandbyReadiness { age: 12, obstacles: Vec::new() })
         );
+
         let lacks = ready(
             "ready_age=12\n\
              lacks=votes 1 of 3 witnesses answer\n\
@@ -637,6 +641,7 @@ mod tests {
             Ok((Some(RollbackExtent::System), true))
         );
         assert!(parse("rolled_back=perhaps\n").is_err());
+
         let failure = |word: &str| {
             parse_ha_report(&format!("{ACTIVE}checkpoint_failure={word}\n"))
                 .unwrap()

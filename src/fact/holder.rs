@@ -98,6 +98,7 @@ pub fn holder_probe(mount_points: &[String]) -> ShellProbe {
             )
         })
         .collect();
+
     let needles: Vec<String> = mount_points
         .iter()
         .map(|p| format!("-e {}", shell::shell_quote(&format!(" {p}/"))))
@@ -105,6 +106,7 @@ pub fn holder_probe(mount_points: &[String]) -> ShellProbe {
     if mount_points.is_empty() {
         return ShellProbe { name: NAME.to_owned(), script: ":".to_owned() };
     }
+
     let script = format!(
         "links=$(find /proc/[0-9]*/cwd /proc/[0-9]*/root /proc/[0-9]*/exe /proc/[0-9]*/fd \
          -maxdepth 1 -type l \\( {tests} \\) -printf '%p|%l\\n' 2>/dev/null)\n\
@@ -147,12 +149,14 @@ pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByM
     if mount_points.is_empty() {
         return Ok(holders);
     }
+
     let sections = split_sections(output);
     for required in ["links", "processes", "loops", "swaps", "mounts"] {
         if !sections.contains_key(required) {
             return Err(FactError::new(NAME, &format!("the section {required}"), output));
         }
     }
+
     let lines = |name: &str| sections.get(name).map(Vec::as_slice).unwrap_or_default();
     let names = parse_process_names(lines("processes"), lines("users"));
     let process_holder = |(pid, kind, path): (u32, MountUse, String)| {
@@ -166,9 +170,11 @@ pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByM
         kind,
         path,
     };
+
     let first_words = |section: &str| {
         lines(section).iter().filter_map(|l| l.split_whitespace().next()).map(unescape_octal)
     };
+
     // A file may be open several times, and each client of an export has a line.
     let mut unique: BTreeSet<MountHolder> = lines("links")
         .iter()
@@ -176,6 +182,7 @@ pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByM
         .map(process_holder)
         .collect();
     unique.extend(first_words("exports").map(|path| kernel_holder("nfsd", MountUse::Export, path)));
+
     let mut all = Vec::from_iter(unique);
     all.extend(first_words("swaps").map(|file| kernel_holder("swap", MountUse::Swap, file)));
     let loops = lines("loops")
@@ -193,6 +200,7 @@ pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByM
             ));
         }
     }
+
     all.sort();
     for holder in all {
         let only_below = matches!(holder.kind, MountUse::Loop | MountUse::Swap | MountUse::Mount);
@@ -246,6 +254,7 @@ fn parse_process_names<'a>(status: &[&'a str], passwd: &[&'a str]) -> BTreeMap<u
         })
         .collect();
     let mut names: BTreeMap<u32, [&str; 2]> = BTreeMap::new();
+
     for line in status {
         let Some((pid, rest)) = line.strip_prefix("/proc/").and_then(|l| l.split_once("/status:"))
         else {
@@ -379,6 +388,7 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
         for dir in [&held, &idle, &twin] {
             std::fs::create_dir(dir).unwrap();
         }
+
         let file = held.join("a file");
         std::fs::write(&file, "x").unwrap();
         let sleep = |at: &std::path::Path, open: &std::path::Path| {
@@ -390,10 +400,12 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
         let mount_points: Vec<String> =
             [&held, &idle].iter().map(|p| p.display().to_string()).collect();
         let text = run_shell(&holder_probe(&mount_points).script);
+
         for child in [&mut one, &mut other] {
             child.kill().unwrap();
             child.wait().unwrap();
         }
+
         let holders = parse_holders(&mount_points, &text).unwrap();
         let uses: Vec<(u32, MountUse)> =
             holders[&mount_points[0]].iter().map(|h| (h.pid, h.kind)).collect();

@@ -55,6 +55,7 @@ pub fn parse_identity(output: &str) -> Result<ChunkserverIdentity, FactError> {
             .filter_map(|(disk, id)| Some((disk.to_owned(), u64::try_from(id?).ok()?)));
         identity.disks = known.filter(|(_, id)| *id != 0).collect();
     }
+
     if let Some(server_ids) = number(server_ids.trim(), 20) {
         identity.server_id = u16::try_from(server_ids >> 64).ok().filter(|id| *id != 0);
         identity.metadata_id =
@@ -83,6 +84,7 @@ mod tests {
             ))
             .unwrap()
         };
+
         let disks = BTreeMap::from([(dir.path_of("a b"), 7), (dir.path_of("c"), u64::MAX)]);
         assert_eq!(
             read(),
@@ -93,6 +95,7 @@ mod tests {
                 has_unread_disk: false
             }
         );
+
         dir.write("id", [&[0, 3][..], &9_u64.to_be_bytes()].concat());
         assert_eq!(
             read(),
@@ -103,6 +106,7 @@ mod tests {
                 has_unread_disk: false
             }
         );
+
         dir.write("c/.metaid", "torn");
         assert_eq!((read().server_id, read().has_unread_disk), (Some(3), true));
     }

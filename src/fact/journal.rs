@@ -380,6 +380,7 @@ mod tests {
                 ..DrillRecord::default()
             })),
         };
+
         let line = serde_json::to_string(&JournalEntry::End(end)).unwrap();
         let drill = parse_last_drill(&format!("{line}\n{LINE}\n")).unwrap();
         assert_eq!(
@@ -408,6 +409,7 @@ mod tests {
             };
             serde_json::to_string(&JournalEntry::Begin(begin)).unwrap()
         };
+
         let others = [
             "mfsctl switchover --yes",
             "mfsctl -i a.yaml ha hold --reason 'new disk in node 4'",
@@ -449,6 +451,7 @@ mod tests {
             "unknown",
             "interrupted",
         ];
+
         assert_eq!(serde_json::json!(RunResult::ALL), serde_json::json!(texts));
         assert_eq!(texts.map(RunResult::parse), RunResult::ALL.map(Some));
         assert_eq!(RunResult::parse("postponed"), None);

@@ -138,6 +138,7 @@ pub fn parse_load(output: &str) -> Result<LoadSample, FactError> {
             _ => load.interfaces.extend(parse_interface_counters(line)),
         }
     }
+
     // The traffic of bonds, VLANs, bridges and tunnels also passes a network card. A container has
     // only virtual interfaces.
     for names in ["stacked", "virtual"].into_iter().filter_map(|section| sections.get(section)) {
@@ -145,6 +146,7 @@ pub fn parse_load(output: &str) -> Result<LoadSample, FactError> {
             load.interfaces.retain(|name, _| !names.contains(&name.as_str()));
         }
     }
+
     let value = |name: &str| tables.get(name).copied().unwrap_or(0);
     load.tcp = TcpSegmentCounts {
         sent: value("OutSegs"),
@@ -155,6 +157,7 @@ pub fn parse_load(output: &str) -> Result<LoadSample, FactError> {
     if load.uptime == 0.0 || load.processors == 0 {
         return Err(FactError::new(NAME, "the node's uptime and CPUs", output));
     }
+
     let group_commit = sections
         .get("group-commit")
         .and_then(|lines| GroupCommitStatus::parse(&lines.join("\n"), load.uptime as u64));
@@ -264,6 +267,7 @@ mod tests {
              wchar: 104857600\n\
              {stats}\n"
         );
+
         let load = parse_load(&output).unwrap();
         assert_eq!(
             (load.uptime, load.processors, load.swapped_in, load.swapped_out),
@@ -276,6 +280,7 @@ mod tests {
         );
         assert_eq!(load.interfaces, BTreeMap::from([("eth0".to_owned(), (4096, 1024))]));
         assert_eq!(load.processes[&42], ("a) (b".to_owned(), 2.0));
+
         let mount = MountLoad {
             pid: Some(42),
             bytes: Some(104_857_600),
@@ -300,6 +305,7 @@ mod tests {
             [line(500, 9000), line(20, 11), other, line(1, 30)].concat(),
         )
         .unwrap();
+
         let output = run_shell(&snapshot_activity_probe(&dir.path().display().to_string()).script);
         assert_eq!(count_snapshot_inodes(&output, 60), 41, "{output}");
         assert_eq!(

@@ -147,14 +147,17 @@ pub fn log_probe(query: &LogQuery) -> ShellProbe {
         "if {HAS_JOURNAL}{coverage}; then\necho journal\nset -- {}",
         shell::shell_join(&args)
     );
+
     // Older versions of journalctl do not know `--output-fields`, and print all fields.
     script.push_str(
         "v=$(journalctl --version 2>/dev/null | sed -n '1s/[^0-9]*\\([0-9]*\\).*/\\1/p')\n",
     );
+
     let _ = writeln!(
         script,
         "[ \"${{v:-0}}\" -lt 236 ] || set -- \"$@\" --output-fields={JOURNAL_FIELDS}"
     );
+
     // `-n` is not used: before systemd 254 it gives the first lines after --since, and none before
     // an --until that is long past.
     let lines = query.lines;
@@ -166,6 +169,7 @@ pub fn log_probe(query: &LogQuery) -> ShellProbe {
             filters.join(" + ")
         );
     }
+
     script.push_str("printf '\\n@kernel\\n'\n");
     if let Some(keyword) = kernel_keyword(query.sources) {
         let max_scanned = if query.since.is_some() {
@@ -179,6 +183,7 @@ pub fn log_probe(query: &LogQuery) -> ShellProbe {
              head -n {lines} | tac | tail -c {MAX_PART_BYTES}"
         );
     }
+
     // Read the files from before the last rotation too, so that the result is not empty early in
     // the day.
     let pattern = shell::shell_quote(&syslog_pattern(query.sources));
@@ -218,6 +223,7 @@ pub fn parse_host_log(query: &LogQuery, output: &str) -> Result<HostLog, FactErr
     };
     let syslog_parser = syslog::SyslogParser::new(zone, year, log.clock.0)
         .ok_or_else(|| error("zone and year", head))?;
+
     for part in [service_part, kernel] {
         let mut count = 0;
         for text in part.lines().filter(|l| !l.trim().is_empty()) {
@@ -232,11 +238,13 @@ pub fn parse_host_log(query: &LogQuery, output: &str) -> Result<HostLog, FactErr
                 None => log.unparsed_lines += 1,
             }
         }
+
         let full = part.len() >= MAX_PART_BYTES;
         // The line that the size limit cut in two does not count as unparsed.
         log.unparsed_lines -= usize::from(full && log.unparsed_lines > 0);
         log.truncated |= full || count >= query.lines;
     }
+
     if log.from_files {
         let inside = |l: &NodeLogLine| {
             query.since.is_none_or(|t| l.time >= t * 1_000_000)
@@ -247,11 +255,13 @@ pub fn parse_host_log(query: &LogQuery, output: &str) -> Result<HostLog, FactErr
             !log.lines.iter().any(|l| query.since.is_some_and(|t| l.time < t * 1_000_000));
         log.lines.retain(inside);
     }
+
     // The node searched whole records for the kernel keyword, which may also occur in its host
     // name.
     let keyword = self::kernel_keyword(query.sources).unwrap_or_default();
     log.lines.retain(|l| l.name != "kernel" || l.message.to_ascii_lowercase().contains(keyword));
     log.lines.sort_by_key(|l| l.time);
+
     let mut echoes = EchoFilter::default();
     log.lines.retain(|line| !echoes.is_echo(line));
     Ok(log)
@@ -274,6 +284,7 @@ pub fn follow_command(sources: &[LogSource], start: &FollowStart) -> Vec<String>
         FollowStart::Time(time) => format!("--since=@{time}"),
         FollowStart::Cursor(cursor) => format!("--after-cursor={cursor}"),
     });
+
     let mut filters = journal_matches(sources);
     filters.extend(kernel_keyword(sources).map(|_| "_TRANSPORT=kernel".to_owned()));
     let script = format!(
@@ -409,12 +420,14 @@ mod tests {
         let [kernel, master, systemd, old, bytes, several, long, torn] = &lines[..] else {
             unreachable!("{}", lines.len())
         };
+
         let kernel = kernel.as_ref().unwrap();
         assert_eq!(
             (kernel.name.as_str(), kernel.time, kernel.priority),
             ("kernel", 1_795_550_098_951_861, Some(3))
         );
         assert_eq!(kernel.message, "drbd mfs: conn( Connected -> NetworkFailure )");
+
         let master = master.as_ref().unwrap();
         assert_eq!(
             (master.name.as_str(), master.pid, master.unit.as_deref()),
@@ -444,6 +457,7 @@ mod tests {
                 (Timestamp::from_microsecond(l.time).unwrap().to_string(), l.name.as_str(), l.pid)
             })
             .collect();
+
         let text = |t: &str| t.to_owned();
         assert_eq!(
             actual,
@@ -471,6 +485,7 @@ mod tests {
         let morning = |rules: &str, time: &str| at("2026-10-25T08:00:00Z", "+0100", rules, time);
         assert_eq!(morning(berlin, "01:29:58"), "2026-10-24T23:29:58Z");
         assert_eq!(morning(berlin, "08:29:58"), "2026-10-25T07:29:58Z");
+
         for unfit in ["", "CST-8", "\u{1}rubbish"] {
             assert_eq!(morning(unfit, "01:29:58"), "2026-10-25T00:29:58Z", "{unfit}");
         }
@@ -492,6 +507,7 @@ mod tests {
              {kernel}\n\n\
              @end 1795550100.75\n"
         );
+
         let log = parse_host_log(&default_query(&sources), &text).unwrap();
         assert_eq!(
             log.lines.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(),
@@ -501,6 +517,7 @@ mod tests {
             (log.clock, log.truncated, log.from_files, log.unparsed_lines),
             ((1_795_550_100.5, 1_795_550_100.75), false, false, 0)
         );
+
         let one = LogQuery { lines: 1, ..default_query(&sources) };
         assert!(parse_host_log(&one, &text).unwrap().truncated, "there may be more");
         let empty = parse_host_log(
@@ -542,6 +559,7 @@ mod tests {
             unreachable!("{e}: {} {}", output.stdout_text(), output.stderr_text())
         });
         assert_eq!(log.lines.len(), 1, "{}", output.stdout_text());
+
         let calls = std::fs::read_to_string(dir.path_of("asked")).unwrap();
         for part in [
             "--since=@1000",
@@ -554,6 +572,7 @@ mod tests {
         ] {
             assert!(calls.contains(part), "{part}: {calls}");
         }
+
         let (_dir, old) = with_fake_journalctl(
             &log_probe(&query).script,
             "case $* in *--output-fields*) exit 1 ;; *--version*) echo 'systemd 219' ;; esac",
@@ -638,6 +657,7 @@ mod tests {
         };
         assert!(from_files(Some(1000), "") && !from_files(Some(i64::from(u32::MAX)), ""));
         assert!(from_files(None, "100000") && !from_files(None, "9999999999"), "for a day");
+
         std::fs::create_dir(dir.path_of("journal")).unwrap();
         assert!(!from_files(Some(1000), ""), "it is kept");
     }
@@ -655,6 +675,7 @@ mod tests {
             &master[..40],
             &master[40..]
         );
+
         let command = follow_command(&sources, &FollowStart::Time(1000));
         let (dir, script) = with_fake_journalctl(&command[2], &body);
         let mut follower = LogStreamParser::new(&sources);
@@ -671,6 +692,7 @@ mod tests {
                 ControlFlow::Break(())
             },
         );
+
         assert!(matches!(end, Ok(remote::StreamOutcome::Stopped)), "{end:?}");
         let took = stopped_at.unwrap().elapsed();
         assert!(took < std::time::Duration::from_secs(10), "it did not end by itself: {took:?}");
@@ -678,6 +700,7 @@ mod tests {
             received.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(),
             ["kernel", "mfsmaster"]
         );
+
         let calls = std::fs::read_to_string(dir.path_of("asked")).unwrap();
         assert!(
             calls.contains("-f --no-tail --since=@1000") && calls.contains("+ _TRANSPORT=kernel"),
@@ -695,6 +718,7 @@ mod tests {
         assert!(exact.ahead.abs() < 1e-6 && (exact.uncertainty - 0.1).abs() < 1e-6, "{exact:?}");
         let ahead = ClockOffset::from_round_trip(100.0, 102.1, 103.1, 101.2);
         assert!((ahead.ahead - 2.0).abs() < 1e-6, "{ahead:?}");
+
         let clocks = [exact, ahead];
         let at = |seconds: f64| (seconds * 1e6) as i64;
         // The second node's clock says 103 when it is 101: its line came before the first node's

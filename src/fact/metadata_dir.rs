@@ -61,12 +61,14 @@ pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory,
                     hash = Some(digest);
                     continue;
                 }
+
                 let content = parse_file_content(&fields, &mut missing, &mut blocks)
                     .ok_or_else(|| error("a line of a metadata directory"))?;
                 let file = directory
                     .files
                     .last_mut()
                     .ok_or_else(|| error("a file name before its contents"))?;
+
                 // `metadata.crc` has no header.
                 file.content = if file.kind == MetadataFileKind::Checksums {
                     FileSummary::Other
@@ -76,6 +78,7 @@ pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory,
             }
         }
     }
+
     if !ended {
         return Err(FactError::new(
             NAME,
@@ -83,6 +86,7 @@ pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory,
             output.lines().last().unwrap_or_default(),
         ));
     }
+
     // A metalogger's directory is also the account's home, where a master saves its metadata in an
     // emergency. Such files are not part of the metalogger's copy.
     if directory.files.iter().any(|f| {
@@ -93,6 +97,7 @@ pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory,
     }) {
         directory.files.retain(|f| f.kind != MetadataFileKind::Emergency);
     }
+
     directory.files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(directory)
 }

@@ -260,10 +260,12 @@ mod tests {
         for node in &mut cluster.nodes {
             node.metalogger.insert("DATA_PATH".into(), root.path_of("logger"));
         }
+
         let unreadable = |role| Vec::from_iter(probe_role(&cluster, role).unreadable);
         assert!(
             unreadable(NodeRole::Master).is_empty() && unreadable(NodeRole::Chunkserver).is_empty()
         );
+
         // A link to itself fails when it is examined, as a damaged inode does.
         root.symlink("logger/metadata_ml.mfs.back", "metadata_ml.mfs.back");
         root.symlink("disk", "disk");
@@ -271,6 +273,7 @@ mod tests {
             (unreadable(NodeRole::Metalogger), unreadable(NodeRole::Chunkserver)),
             (vec![root.path_of("logger")], vec![root.path_of("disk")])
         );
+
         std::fs::remove_file(root.path_of("logger/metadata_ml.mfs.back")).unwrap();
         assert!(unreadable(NodeRole::Metalogger).is_empty());
         let node = cluster.nodes_with_role(NodeRole::Metalogger).next().unwrap();
@@ -302,17 +305,20 @@ mod tests {
             BTreeMap::from([("metadata_ml.mfs.back".to_owned(), saved)])
         );
         assert!(facts.metalogger.metalogger_file_names().any(|n| n == "changelog_ml.0.mfs"));
+
         let text =
             std::fs::read_to_string(format!("{FIXTURES}/metalogger/changelog_ml.0.mfs")).unwrap();
         let last = text.lines().last().unwrap().split_once(": ").unwrap().0.parse().unwrap();
         assert_eq!(facts.metalogger_last_change, Some(last));
         assert!(facts.data.filesystem_id().is_some() && facts.default_dir_headers.is_empty());
+
         // Two changes were made before the metalogger reconnected, so it has them only in the
         // downloaded changelog.
         copy_fixture_dir("metalogger", &root.path_of("logger"));
         for node in &mut cluster.nodes {
             node.metalogger.insert("DATA_PATH".into(), root.path_of("logger"));
         }
+
         let downloaded = format!(
             "{}: 1700000000|SESDISCONNECTED(1)\n{}: 1700000000|SESDISCONNECTED(2)\n",
             last + 1,
@@ -320,6 +326,7 @@ mod tests {
         );
         root.write("logger/changelog_ml_back.0.mfs", downloaded);
         assert_eq!(probe_role(&cluster, NodeRole::Master).metalogger_last_change, Some(last + 2));
+
         // Its disk was full in the middle of a line, then it was restarted and downloaded all: the
         // incomplete last line hides nothing.
         root.write("logger/changelog_ml.0.mfs", "97: 1700000000|CREATE(2,30,1");
@@ -334,6 +341,7 @@ mod tests {
             (none.data, none.under_mount_point),
             (MetadataDirListing::default(), Vec::new())
         );
+
         let data = cluster.data_path();
         copy_fixture_dir("crash", &data);
         let facts = probe_role(&cluster, NodeRole::Master);
@@ -342,6 +350,7 @@ mod tests {
             facts.data.master_file_names().collect::<Vec<_>>(),
             ["changelog.0.mfs", "metadata.mfs.back", "metadata.mfs.back.1"]
         );
+
         std::fs::write(format!("{data}/metadata.mfs.back"), "MFSM NEW").unwrap();
         std::fs::write(format!("{data}/metadata.mfs"), "").unwrap();
         std::fs::write(format!("{data}/.mfsctl-first-metadata"), "").unwrap();
@@ -359,6 +368,7 @@ mod tests {
             root.write(program, "");
             root.symlink(exe, &root.path_of(program));
         }
+
         let probe = super::probe::REPLACED_BINARY_SCRIPT
             .replace("/usr/sbin/mfschunkserver", &root.path_of("installed"))
             .replace("/proc/", &root.path_of(""));
@@ -370,6 +380,7 @@ mod tests {
             let script = format!("section() {{ :; }}\nkernel='{kernel}'\n{probe}");
             assert_eq!(run_shell(&script), expected, "{kernel}");
         }
+
         let read = |text: &str| {
             parse_moosefs_facts(&cluster, &cluster.nodes[0], text)
                 .unwrap()
@@ -453,6 +464,7 @@ mod tests {
         let client = cluster.nodes.iter().position(|n| n.has_role(NodeRole::Client)).unwrap();
         cluster.nodes[client].mounts.truncate(1);
         cluster.nodes[client].mounts[0].path.clone_from(&path);
+
         let node = &cluster.nodes[client];
         let script =
             moosefs_probe(&cluster, node).script.replace("/proc/mounts", &root.path_of("mounts"));
@@ -498,6 +510,7 @@ mod tests {
                     grace period: default\n inodes   |                    9 |                    - \
                     |                    - |\n size     |             69279744 |            \
                     104857600 |                 1000 |\n";
+
         let client = cluster.nodes.iter().position(|n| n.has_role(NodeRole::Client)).unwrap();
         cluster.nodes[client].mounts.truncate(1);
         let read =
@@ -514,11 +527,13 @@ mod tests {
             Some(FilesystemSpace { total: 409_600, available: 204_800 })
         );
         assert_eq!(facts.mount_space["/mnt/b c"], None);
+
         let dir = &facts.tenants.unwrap()["/business1"];
         assert_eq!(
             (dir.mode, dir.goal(), dir.trashtime, dir.quota),
             (0o770, Some(2), Some(129_600), Some(1000))
         );
+
         let without = read(text.replace("1000 |\n", "   - |\n")).tenants.unwrap();
         assert_eq!(without["/business1"].quota, Some(0), "known: there is no limit");
         let named =

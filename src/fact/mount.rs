@@ -186,6 +186,7 @@ pub fn parse_mounts(output: &str) -> Result<MountFacts, FactError> {
             options,
         });
     }
+
     let swaps = swaps
         .lines()
         .filter(|l| l.starts_with('/'))
@@ -197,6 +198,7 @@ pub fn parse_mounts(output: &str) -> Result<MountFacts, FactError> {
     let links =
         lists.lines().filter_map(|line| line.strip_prefix('>')).map(str::to_owned).collect();
     let mut dir = None;
+
     for line in lists.lines() {
         if let Some((file, path)) = line.strip_prefix('=').and_then(|pair| pair.split_once(' ')) {
             exported.insert(path.to_owned(), file.to_owned());
@@ -262,11 +264,13 @@ mod tests {
                     ---\n\
                     @/data/drbd\n mfs\n .hidden\n\
                     @/empty\n";
+
         let mounts = parse_mounts(text).unwrap();
         assert_eq!(mounts.mounted_at("/data/drbd").unwrap().source, "/dev/drbd0");
         assert_eq!(mounts.mounted_at("/mnt/my files").unwrap().source, "mfs#mfsmaster:9421");
         assert_eq!(mounts.mounts_of_source("/dev/ubda").next().unwrap().target, "/");
         assert_eq!(mounts.moosefs_mount_points(), ["/mnt/my files", "/mnt/old", "/mnt/t"]);
+
         let folder = |path: &str| mounts.mounted_at(path).unwrap().moosefs_subdirectory();
         assert_eq!((folder("/mnt/t").as_deref(), folder("/mnt/old")), (Some("/business1"), None));
         let master = |path: &str| mounts.mounted_at(path).unwrap().moosefs_master();
@@ -328,6 +332,7 @@ mod tests {
             "# /srv/a x\n\n\
              /srv/a/b *(ro)\n\"/srv/a\" 10.0.0.0/8(rw) \\\n  10.1.1.1(ro)\n",
         );
+
         let at = dir.path_of("exports");
         let script_for =
             |dirs: &[String]| mount_probe(dirs, &[]).script.replace("/etc/exports", &at);

@@ -87,9 +87,11 @@ pub fn parse_network(output: &str) -> Result<NetworkFacts, FactError> {
         else {
             return Err(error("a line of ip -o addr", line));
         };
+
         let value = fields.get(at + 1).ok_or_else(|| error("an address", line))?;
         let (address, prefix) = value.split_once('/').unwrap_or((value, "32"));
         let address = address.parse().map_err(|_| error("an address", line))?;
+
         // A point-to-point address names its peer's prefix: "10.0.0.1 peer 10.0.0.2/32".
         let prefix = prefix.parse().map_err(|_| error("a prefix length", line))?;
         network.addresses.push(InterfaceAddress {
@@ -98,6 +100,7 @@ pub fn parse_network(output: &str) -> Result<NetworkFacts, FactError> {
             prefix,
         });
     }
+
     let (source, lines) = tcp.split_once('\n').unwrap_or((tcp, ""));
     for line in lines.lines() {
         let listener = if source == "ss" { parse_ss_line(line) } else { parse_proc_tcp_line(line) };
@@ -113,6 +116,7 @@ fn parse_ss_line(line: &str) -> Option<ListeningSocket> {
     if fields.next() != Some("LISTEN") {
         return None;
     }
+
     let (address, port) = fields.nth(2)?.rsplit_once(':')?;
     let address = address.trim_start_matches('[').trim_end_matches(']');
     // An interface may follow: "127.0.0.53%lo".
@@ -123,6 +127,7 @@ fn parse_ss_line(line: &str) -> Option<ListeningSocket> {
         .split_once("((\"")
         .and_then(|(_, rest)| rest.split_once('"'))
         .map(|(name, _)| name.to_owned());
+
     // iproute 3.10 prints the process id without `pid=`: `(("sshd",1,3))`.
     let pid = line.split_once("pid=").or_else(|| line.split_once("\","));
     let pid =
@@ -138,6 +143,7 @@ fn parse_proc_tcp_line(line: &str) -> Option<ListeningSocket> {
     if fields.get(3) != Some(&"0A") {
         return None;
     }
+
     let (address, port) = fields.get(1)?.split_once(':')?;
     let word =
         |at: usize| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::swap_bytes);
@@ -148,6 +154,7 @@ fn parse_proc_tcp_line(line: &str) -> Option<ListeningSocket> {
             (0..4).try_fold(0_u128, |bits, i| Some((bits << 32) | u128::from(word(i * 8)?)))?;
         IpAddr::V6(bits.into())
     };
+
     Some(ListeningSocket {
         address,
         port: u16::from_str_radix(port, 16).ok()?,

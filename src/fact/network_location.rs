@@ -95,6 +95,7 @@ mod tests {
         port("br0", "vnet1", "uevent", "INTERFACE=vnet1\n");
         port("br0", "eth0", "device", "");
         port("br1", "bond0", "uevent", "DEVTYPE=bond\n");
+
         let location =
             parse_network_location(&run_shell(&SCRIPT.replace("/sys/class/net", &dir.to_string())))
                 .unwrap();

@@ -140,6 +140,7 @@ mod tests {
             parse_node_program_facts(&run_shell(&node_program_probe().script)).architecture,
             std::env::consts::ARCH
         );
+
         let expected = NodeProgramFacts {
             architecture: "x86_64".to_owned(),
             version: Some("0123456789abcdef".to_owned()),

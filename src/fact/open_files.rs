@@ -54,6 +54,7 @@ mod tests {
                 status: 0,
             })
         };
+
         assert!(is_idle_with("9/fdinfo/3", "mnt_id:\t710\n"));
         assert!(!is_idle_with("1/fdinfo/4", "mnt_id:\t71\n"));
         assert!(!is_idle_with("9/fdinfo/3", "mnt_id:\t300\n"));

@@ -74,6 +74,7 @@ pub fn parse_oplog(output: &str) -> Result<Vec<OperationRate>, FactError> {
         .strip_prefix("seconds ")
         .and_then(|s| s.parse().ok())
         .ok_or_else(|| FactError::new(NAME, "its length", first))?;
+
     // A nearly idle mount yields a sample that spans almost no time, which would inflate the rates.
     let seconds = if seconds < 0.1 { 1.0 } else { seconds };
     let row = |line: &str| {
@@ -92,6 +93,7 @@ pub fn parse_oplog(output: &str) -> Result<Vec<OperationRate>, FactError> {
             inodes,
         })
     };
+
     let mut rows: Vec<OperationRate> = rest.lines().filter_map(row).collect();
     rows.sort_by(|a, b| {
         b.operations.total_cmp(&a.operations).then_with(|| a.operation.cmp(&b.operation))
@@ -112,12 +114,14 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let captured =
                 format!("{}/tests/fixtures/activity/{line}-oplog", env!("CARGO_MANIFEST_DIR"));
+
             // No process of this computer has such a number: its name would split the rows.
             std::fs::write(
                 dir.path().join(".oplog"),
                 std::fs::read_to_string(captured).unwrap().replace(" pid:", " pid:9999999"),
             )
             .unwrap();
+
             let rows =
                 parse_oplog(&run_shell(&oplog_probe(&dir.path().display().to_string()).script))
                     .unwrap();
@@ -131,6 +135,7 @@ mod tests {
             assert!(
                 row("unlink").is_directory_operation() && !row("write").is_directory_operation()
             );
+
             // Four MiB.
             let write = row("write");
             let read = row("read");
@@ -173,6 +178,7 @@ mod tests {
              root 90 5000 write 9 \n",
         )
         .unwrap();
+
         assert_eq!(
             (rows[0].process.as_str(), rows[0].operations, rows[0].bytes),
             ("", 180.0, 10_000.0)

@@ -142,6 +142,7 @@ mod tests {
              lvm2||hold ok not-installed\n\
              policy|stale\n",
         );
+
         assert_eq!(packages.version("drbd-utils"), Some("9.22.0-1"));
         assert_eq!(packages.version("keepalived"), Some("1:2.2.7-1+b2"));
         assert_eq!(packages.version("moosefs-cgi"), None);
@@ -193,6 +194,7 @@ mod tests {
             ("sources.list.d/b.list.save", "deb http://old/ x main\n"),
             ("sources.list.d/mfsctl-moosefs.list", "deb http://ours/ x main\n"),
         ]);
+
         let packages =
             parse_ok(&run_shell(&APT_SOURCES_SCRIPT.replace("/etc/apt", &dir.to_string())));
         let sources: Vec<String> = packages.sources.values().map(|words| words.join(" ")).collect();

@@ -170,6 +170,7 @@ mod tests {
             .iter()
             .map(|listener| (local, listener.local_addr().unwrap().port()))
             .collect();
+
         // With a full backlog, the kernel drops further connection attempts as a firewall would.
         rustix::net::listen(&listeners[0], 0).unwrap();
         let _queued = TcpStream::connect(targets[0]).unwrap();

@@ -303,6 +303,7 @@ mod tests {
             "4.59.2-1",
             "1:2.0-1",
         ];
+
         for (at, left) in rising.iter().enumerate() {
             for right in &rising[at + 1..] {
                 if right.starts_with("1:") {
@@ -316,6 +317,7 @@ mod tests {
             }
             assert_eq!(compare_versions(left, left), Ordering::Equal);
         }
+
         assert_eq!(
             (
                 upstream_version("1:3.0.117-1"),
@@ -344,6 +346,7 @@ mod tests {
                 .find(|p| p.pid == child.id())
                 .map(|p| p.runs_installed_binary)
         };
+
         let before = probe();
         std::fs::copy(&program, dir.path().join("new")).unwrap();
         std::fs::rename(dir.path().join("new"), &program).unwrap();

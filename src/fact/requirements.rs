@@ -92,6 +92,7 @@ pub fn parse_requirements(output: &str) -> Result<RequirementFacts, FactError> {
             Route { source: address_after(line, " src ")?, has_gateway: line.contains(" via ") },
         ))
     };
+
     let clock = lines("clock")
         .find_map(|line| line.parse().ok())
         .filter(|_| sections.contains_key("interference"));
@@ -127,6 +128,7 @@ mod tests {
             ("apt-config", ":"),
         ]);
         node.symlink("systemd/system/timers.target.wants/dnf-automatic.timer", "/dev/null");
+
         let own = Ipv4Addr::new(10, 0, 0, 5);
         let other = Ipv4Addr::new(10, 1, 0, 9);
         let script = requirements_probe([other].into_iter(), true)

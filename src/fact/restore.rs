@@ -117,6 +117,7 @@ pub fn restore_probes(node: &Node) -> Vec<ShellProbe> {
             ),
         ));
     }
+
     // A restore saves a metalogger's copy in one of these directories, and then resets the
     // metalogger.
     if node.has_role(NodeRole::Master) || node.has_role(NodeRole::Metalogger) {
@@ -129,12 +130,14 @@ pub fn restore_probes(node: &Node) -> Vec<ShellProbe> {
             format!("{} {globs}", shell::shell_join(&metadata_command(&["kept"]))),
         ));
     }
+
     if node.has_role(NodeRole::Metalogger) {
         probes.push(probe(
             METALOGGER_PROBE_NAME,
             metadata_dir::metadata_dir_probe(moosefs_layout::metalogger_dir(node)).script,
         ));
     }
+
     if node.has_role(NodeRole::Chunkserver) {
         let disks: Vec<String> =
             node.disks.iter().map(|d| shell::shell_quote(&format!("{}/.metaid", d.path))).collect();
@@ -167,6 +170,7 @@ pub fn parse_restore_facts(
     if node.has_role(NodeRole::Master) {
         facts.volume = Some(parse_volume_view(&cluster.data_path(), output(VOLUME_PROBE_NAME)?));
     }
+
     facts.saved_copies = outputs
         .get(SAVED_COPIES_PROBE_NAME)
         .map(|output| parse_saved_copies(&output.text))
@@ -178,6 +182,7 @@ pub fn parse_restore_facts(
             &output(METALOGGER_PROBE_NAME)?.text,
         )?));
     }
+
     if let Some(ids) = outputs.get(IDS_PROBE_NAME) {
         facts.filesystem_ids = ids
             .text
@@ -249,6 +254,7 @@ fn parse_volume_view(path: &str, output: &ProbeOutput) -> Result<MetadataDirecto
             status => format!("mfs-ha view ended with {status}: {message}"),
         });
     }
+
     if output.status != 0 {
         return Err(reason(text.lines().last().unwrap_or_default()));
     }
@@ -296,6 +302,7 @@ mod tests {
         cluster.nodes[2].disks[0].path = dir.path().display().to_string();
         std::fs::write(dir.path().join(".metaid"), 0x6b02_c020_d883_eb1c_u64.to_be_bytes())
             .unwrap();
+
         let node = &cluster.nodes[2];
         crate::engine::program::ensure_node_program(&mut remote::local::LocalTransport::new("n"))
             .unwrap();
@@ -308,6 +315,7 @@ mod tests {
         let mut outputs = frame::split_outputs(&out.stdout, &nonce, &[]).unwrap();
         let saved = "copy|/var/lib/mfsctl-restore/1/metalogger\ndir|present\nend\n";
         outputs.get_mut(SAVED_COPIES_PROBE_NAME).unwrap().text.insert_str(0, saved);
+
         let facts = parse_restore_facts(&cluster, node, &outputs).unwrap();
         assert_eq!(facts.saved_copies[0].path, "/var/lib/mfsctl-restore/1/metalogger");
         assert_eq!(facts.filesystem_ids, BTreeSet::from([0x6b02_c020_d883_eb1c]));
@@ -332,11 +340,13 @@ mod tests {
             ])))
             .unwrap()
         };
+
         let write_marker =
             |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         assert_eq!(read_state().run, None);
         std::fs::create_dir(dir.path().join("first")).unwrap();
         write_marker("under-way", "first\n");
+
         let began = std::time::SystemTime::now() - std::time::Duration::from_secs(90_000);
         std::fs::File::open(dir.path().join("under-way")).unwrap().set_modified(began).unwrap();
         let now = read_state();
@@ -345,6 +355,7 @@ mod tests {
             (Some("first"), false, false)
         );
         assert!((90_000..90_060).contains(&now.age), "{}", now.age);
+
         for name in ["first/installed", "first/afresh", "first/passed"] {
             write_marker(name, "x\n");
         }
@@ -356,6 +367,7 @@ mod tests {
             "{now:?}"
         );
         assert!(now.restored.is_empty() && now.missed.is_empty(), "it has not ended: {now:?}");
+
         write_marker("first/ended", "1 ended\n");
         write_marker("missed", "second\nthird\n");
         let now = read_state();
@@ -377,6 +389,7 @@ mod tests {
         assert!(
             parse_view("usage: mfs-ha COMMAND\n", 64).unwrap_err().contains("mfsctl provision")
         );
+
         let late = parse_view(
             "dir|absent\nend\nmfs-ha: view: a side became Primary while it was read\n",
             1,

@@ -56,6 +56,7 @@ pub fn parse_node_backups(output: &str) -> Result<Vec<NodeBackup>, FactError> {
         };
         Ok(NodeBackup { path: path.to_owned(), time: time.parse().ok(), contents })
     };
+
     output
         .trim_end()
         .strip_suffix("backups|end")

@@ -80,6 +80,7 @@ pub fn support_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
                 .to_owned(),
         ),
     ];
+
     if node.has_role(NodeRole::Master) {
         probes.push(probe(
             "takeover-report",

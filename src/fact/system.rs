@@ -206,6 +206,7 @@ fn parse_os_release(text: &str) -> OsRelease {
             pretty,
         };
     }
+
     // "CentOS release 6.10 (Final)"
     let line = text.lines().next().unwrap_or_default();
     let version = line
@@ -275,6 +276,7 @@ mod tests {
                 && system.epoch > 1.7e9
                 && !system.hostname.is_empty()
         );
+
         let words: Vec<&str> = system.instance_id.split(' ').collect();
         assert!(
             words.len() == 3 && words[0].len() == 36 && words[1].parse::<u64>().is_ok(),

@@ -62,6 +62,7 @@ pub fn unit_probe(names: &[String]) -> ShellProbe {
     } else {
         format!("{show} {}\n", shell::shell_join(names))
     };
+
     // An instance is enabled by its own link. systemd 219 (Enterprise Linux 7) reports it as
     // enabled if any instance of its template is.
     let instances: Vec<&str> =
@@ -97,10 +98,12 @@ pub fn parse_units(output: &str) -> Result<UnitFactsByName, FactError> {
                 _ => {}
             }
         }
+
         if !id.is_empty() {
             units.insert(id, unit);
         }
     }
+
     for (_, unit) in units
         .iter_mut()
         .filter(|(name, unit)| unit.is_enabled() && unlinked_instances.contains(name))
@@ -144,6 +147,7 @@ mod tests {
             "multi-user.target.wants/drbd@other.target",
             "/usr/lib/systemd/system/drbd@.target",
         );
+
         let fake_systemctl = r#"systemctl() { for u do case $u in *.*) printf 'Id=%s\nLoadState=loaded\nUnitFileState=enabled\n\n' "$u" ;; esac; done; }"#;
         let script = unit_probe(&names).script.replace("/etc/systemd/system", &dir.to_string());
         let units = parse_units(&run_shell(&format!("{fake_systemctl}\n{script}"))).unwrap();

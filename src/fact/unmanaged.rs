@@ -262,12 +262,14 @@ pub fn parse_discovery(output: &str) -> Result<MachineDiscovery, FactError> {
             arguments: Vec::new(),
         });
     }
+
     discovery.daemons.sort_by_key(|d| d.pid);
     let name = |line: &str| {
         line.split_once(' ')
             .and_then(|(name, address)| Some((name.to_owned(), address.parse().ok()?)))
     };
     discovery.names = names.lines().filter_map(name).collect();
+
     // Add configuration files in non-default locations.
     let custom_paths = discovery
         .daemons
@@ -324,6 +326,7 @@ mod tests {
             ..UnmanagedMachine::default()
         };
         name.clone_into(&mut machine.system.hostname);
+
         let address = |last_octet, prefix| InterfaceAddress {
             interface: "ens160".into(),
             address: Ipv4Addr::new(172, 16, 0, last_octet),
@@ -333,6 +336,7 @@ mod tests {
         if last_octet == 41 {
             machine.network.addresses.push(address(47, 32));
         }
+
         machine.discovery.names.insert("mfsmaster".into(), Ipv4Addr::new(172, 16, 0, 47));
         put_file(&mut machine, "/etc/hosts", runbook!("hosts"));
         machine
@@ -395,6 +399,7 @@ mod tests {
         ] {
             put_file(&mut machine, path, text);
         }
+
         add_daemon(
             &mut machine,
             "mfsmetalogger",
@@ -402,6 +407,7 @@ mod tests {
             "/var/lib/mfs",
             "/usr/sbin/mfsmetalogger start",
         );
+
         let keepalived =
             UnitFacts { load: "loaded".into(), active: "active".into(), ..UnitFacts::default() };
         machine.units.0.insert("keepalived.service".into(), keepalived);
@@ -412,6 +418,7 @@ mod tests {
             model: String::new(),
             origin: Default::default(),
         });
+
         let device = |kname: &str, parent: &str, kind: &str| BlockDevice {
             kname: kname.into(),
             name: kname.into(),
@@ -438,10 +445,12 @@ mod tests {
             fs: "xfs".into(),
             options: vec![],
         });
+
         let mut node2 = master_machine("node2", 42);
         put_file(&mut node2, "/etc/keepalived/keepalived.conf", runbook!("keepalived.node2.conf"));
         put_file(&mut node2, "/etc/keepalived/script/master.sh", runbook!("master.node2.sh"));
         put_file(&mut node2, "/etc/keepalived/script/backup.sh", runbook!("backup.node2.sh"));
+
         let chunkserver = |(name, last): (&str, u8)| {
             let mut machine = bare_machine(name, last);
             install_packages(&mut machine, &["moosefs-chunkserver"]);
@@ -456,10 +465,12 @@ mod tests {
             );
             machine
         };
+
         let mut node6 = bare_machine("node6", 11);
         install_packages(&mut node6, &["moosefs-client"]);
         put_file(&mut node6, "/etc/fstab", runbook!("fstab"));
         put_file(&mut node6, "/etc/rc.local", runbook!("rc.local"));
+
         let servers = [("node3", 43), ("node4", 44), ("node5", 45)].map(chunkserver);
         // The operator may name them in any order.
         [node6, node2].into_iter().chain(servers).chain([node1]).collect()
@@ -532,6 +543,7 @@ mod tests {
         );
         assert_eq!(cluster.moosefs.master["NICE_LEVEL"], "-19");
         assert_eq!(cluster.exports[0].password.as_ref().unwrap().expose(), "9WpV9odJ");
+
         let mounts = &cluster.node("node6").unwrap().mounts;
         assert_eq!(
             mounts.iter().map(|m| (m.path.as_str(), m.folder.as_str())).collect::<Vec<_>>(),
@@ -574,6 +586,7 @@ mod tests {
             blockers(|m| m[5].mounts.mounted[0].fs = "ext4".into()),
             "node1: the file system at /data/drbd is ext4; mfsctl needs XFS"
         );
+
         let disconnected = |m: &mut Vec<UnmanagedMachine>| {
             let proc = "version: 8.4.11 (api:1/proto:86-101)\n 0: cs:StandAlone ro:Primary/Unknown \
                         ds:UpToDate/DUnknown   r-----\n";
@@ -583,6 +596,7 @@ mod tests {
             blockers(disconnected),
             "node1: the masters are not in sync: StandAlone, UpToDate/DUnknown"
         );
+
         let third = |m: &mut Vec<UnmanagedMachine>| {
             put_file(
                 &mut m[3],
@@ -595,10 +609,12 @@ mod tests {
             "node4: keepalived is also configured with 172.16.0.47 on this node, which is not a \
              master"
         );
+
         let other_auth = |m: &mut Vec<UnmanagedMachine>| {
             put_file(&mut m[2], "/etc/mfs/mfschunkserver.cfg", "AUTH_CODE = “mfspassword”\n")
         };
         assert_eq!(blockers(other_auth), "node3: its AUTH_CODE differs from the master's");
+
         let from_source = |m: &mut Vec<UnmanagedMachine>| {
             for at in [1, 5] {
                 m[at].packages.installed.remove("moosefs-metalogger");
@@ -608,6 +624,7 @@ mod tests {
             blockers(from_source)
                 .contains("node1: the package moosefs-metalogger is not installed")
         );
+
         let rc_local = |m: &mut Vec<UnmanagedMachine>| {
             put_file(
                 &mut m[5],
@@ -619,6 +636,7 @@ mod tests {
             blockers(rc_local),
             "node1: /etc/rc.local starts mfsmaster, or makes the volume Primary"
         );
+
         let cron = |m: &mut Vec<UnmanagedMachine>| {
             put_file(
                 &mut m[5],
@@ -630,6 +648,7 @@ mod tests {
             blockers(cron),
             "node1: /etc/cron.d/mfs starts mfsmaster, or makes the volume Primary"
         );
+
         let hourly = |m: &mut Vec<UnmanagedMachine>| {
             let text = "#!/bin/sh\n\
                         pidof mfsmaster || su -c 'mfsmaster -c /etc/mfs/mfsmaster.cfg start'\n";
@@ -639,6 +658,7 @@ mod tests {
             blockers(hourly),
             "node1: /etc/cron.hourly/mfs starts mfsmaster, or makes the volume Primary"
         );
+
         let check = |m: &mut Vec<UnmanagedMachine>| {
             put_file(
                 &mut m[1],
@@ -653,11 +673,13 @@ mod tests {
             );
             put_file(&mut m[1], "/opt/start.sh", "#!/bin/sh\nmfsmaster start\n");
         };
+
         assert_eq!(
             blockers(check),
             "node2: /var/spool/cron/root calls /opt/check.sh, which stops keepalived, or releases \
              the volume"
         );
+
         let harmless = |m: &mut Vec<UnmanagedMachine>| {
             put_file(
                 &mut m[5],
@@ -673,11 +695,13 @@ mod tests {
             );
             put_file(&mut m[5], "/etc/fstab", "/dev/drbd0 /data/drbd xfs noauto 0 0\n");
         };
+
         assert_eq!(blockers(harmless), "");
         let at_boot = |m: &mut Vec<UnmanagedMachine>| {
             put_file(&mut m[1], "/etc/fstab", "/dev/drbd0 /data/drbd xfs defaults 0 0\n")
         };
         assert_eq!(blockers(at_boot), "node2: /etc/fstab mounts /data/drbd at boot");
+
         let old_hosts = |m: &mut Vec<UnmanagedMachine>| {
             m[2].discovery.names.insert("mfsmaster".into(), Ipv4Addr::new(172, 16, 0, 41));
         };
@@ -701,6 +725,7 @@ mod tests {
             ))
             .contains("mfsmaster uses /data/drbd/mfs")
         );
+
         // /var/lib/mfs may be a link to the volume.
         let no_data_path = |m: &mut Vec<UnmanagedMachine>| {
             put_file(&mut m[5], "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = mfspassword\n")
@@ -730,6 +755,7 @@ mod tests {
                 "NODE=node1\nVIP=172.16.0.47\nVIP_PREFIX=24\nELECTED=127.77.0.52\n",
             );
         }
+
         let (_, cluster, remarks) = draft_and_load(&machines);
         assert_eq!(
             (cluster.vip.address, cluster.keepalived.router_id),
@@ -772,6 +798,7 @@ mod tests {
             }
             remarks_of_severity(&draft_and_load(&machines).2, RemarkSeverity::Blocker)
         };
+
         assert_eq!(blockers("/etc/keepalived/keepalived.conf"), [""; 0]);
         let other = "keepalived reads /etc/keepalived/mfs.conf";
         assert_eq!(
@@ -792,11 +819,13 @@ mod tests {
             put_file(&mut machines[at], "/etc/keepalived/keepalived.conf", &format!("{web}{text}"));
             machines[at].discovery.names.clear();
         }
+
         let (_, cluster, remarks) = draft_and_load(&machines);
         assert_eq!(
             (cluster.vip.address, cluster.keepalived.router_id),
             (Ipv4Addr::new(172, 16, 0, 47), 51)
         );
+
         let more = "keepalived does more than hold 172.16.0.47: vrrp_instance VI_WEB";
         assert_eq!(
             remarks_of_severity(&remarks, RemarkSeverity::Blocker),
@@ -840,6 +869,7 @@ mod tests {
                 .iter()
                 .any(|r| r.contains("/etc/rc.local has /mnt1, which the master refuses"))
         );
+
         let mounted = MountEntry {
             source: "mfsmaster:9421".into(),
             target: "/mnt1".into(),
@@ -848,6 +878,7 @@ mod tests {
         };
         machines[0].mounts.mounted.push(mounted);
         assert_eq!(mounts(&machines), 2, "somebody typed its password");
+
         let node6 = draft_and_load(&machines).1.node("node6").unwrap().clone();
         assert!(node6.mounts.iter().all(|m| m.password.is_some()), "the next boot needs it");
         put_file(
@@ -857,6 +888,7 @@ mod tests {
              172.16.0.0/24 / rw,alldirs,password=b\n\
              * . rw\n",
         );
+
         let unknown = "node6: /etc/rc.local mounts /mnt1 with a password that mfsctl cannot read";
         assert_eq!(
             remarks_of_severity(&draft_and_load(&machines).2, RemarkSeverity::Blocker),
@@ -877,12 +909,14 @@ mod tests {
             fs: "fuse.mfs".into(),
             options: vec![],
         };
+
         machines[0].mounts.mounted.push(mounted);
         put_file(
             &mut machines[5],
             "/etc/mfs/mfsexports.cfg",
             "* / ro,alldirs\n172.16.0.0/24 / rw,alldirs,password=9WpV9odJ\n* . rw\n",
         );
+
         let node6 = draft_and_load(&machines).1.node("node6").unwrap().clone();
         let mount = node6.mounts.iter().find(|m| m.path == "/mnt1").unwrap();
         assert_eq!(mount.password.as_ref().map(Secret::expose), Some("9WpV9odJ"));
@@ -920,6 +954,7 @@ mod tests {
         ] {
             put_file(&mut machines[0], path, text);
         }
+
         let node6 = draft_and_load(&machines).1.node("node6").unwrap().clone();
         let shown: Vec<String> = node6
             .mounts
@@ -928,6 +963,7 @@ mod tests {
             .collect();
         assert_eq!(shown, [r#"/data/upload /pro1 9421 ["nosuid"]"#, "/mnt/b / 9421 []"]);
         assert!(node6.mounts.iter().all(|m| m.password.is_some()));
+
         for (file_wins, folder) in [(true, "/b"), (false, "/a")] {
             let mut mount =
                 config::parse_fstab_mounts("mfsmount /m fuse mfssubfolder=/a,ro 0 0\n").remove(0);
@@ -937,6 +973,7 @@ mod tests {
                 (folder, vec!["ro".to_owned(), "nodev".to_owned()])
             );
         }
+
         assert_eq!(
             config::parse_mfsmount_args(&["-c", "/etc/mfs/b.cfg", "/m"]).unwrap().mount.options,
             ["mfscfgfile=/etc/mfs/b.cfg"]
@@ -971,11 +1008,13 @@ mod tests {
                 .unwrap_err()
                 .contains("specify the machine by its address")
         );
+
         machines[0].ssh_target = "root@10.9.0.11:22".into();
         assert_eq!(
             draft_and_load(&machines).1.node("node6").unwrap().address,
             Ipv4Addr::new(10, 9, 0, 11)
         );
+
         machines[0].ssh_target = "web1".into();
         machines[0].location.ssh_address = Some(Ipv4Addr::new(10, 9, 0, 11));
         assert_eq!(
@@ -996,11 +1035,13 @@ mod tests {
                 &runbook!("mfs.res").replace("node2", "mfs-n2-"),
             );
         }
+
         assert!(
             remarks_of_severity(&draft_and_load(&machines).2, RemarkSeverity::Blocker)
                 .join("")
                 .starts_with("mfs-n2-: the host name is not valid")
         );
+
         machines[0].system.hostname = "localhost.localdomain".into();
         assert!(draft_and_load(&machines).1.node("node-172-16-0-11").is_some());
     }
@@ -1034,6 +1075,7 @@ mod tests {
         );
         assert!(error_after(|m| m[5].mounts.mounted.clear()).contains("not replicated"));
         assert!(error_after(|m| m[5].packages.installed.clear()).contains("package"));
+
         let over_the_copies = |m: &mut Vec<UnmanagedMachine>| {
             m[5].mounts.mounted[0].target = "/var/lib/mfs".into();
             m[5].discovery.daemons.iter_mut().for_each(|d| d.directory = "/var/lib/mfs".into());
@@ -1041,6 +1083,7 @@ mod tests {
         assert!(
             error_after(over_the_copies).contains("set DATA_PATH = /data/drbd on both masters")
         );
+
         for (text, replacement, expected) in [
             ("/dev/vgdrbr/mfs", "/dev/vdb1", "logical volume"),
             (
@@ -1082,6 +1125,7 @@ mod tests {
             let (_, cluster, remarks) = draft_and_load(&machines);
             (cluster.data_path(), crate::report::adopt::render_remarks(&remarks.0))
         };
+
         let (path, changes) = at("/data/drbd/moosefs/master");
         assert_eq!(path, "/data/drbd/moosefs/master");
         assert!(!changes.contains("the metadata is in"), "{changes}");
@@ -1114,12 +1158,14 @@ mod tests {
             setting_value(&config::parse_daemon_settings("AUTH_CODE = a#b=c \r\n").0, "AUTH_CODE"),
             Some("a#b=c")
         );
+
         let (parsed, unparsed) =
             config::parse_exports_config("# all\n* / rw,password=a#b\n* . rw # the trash\n");
         assert_eq!(
             (parsed[0].password.as_ref().unwrap().expose(), parsed.len(), unparsed.len()),
             ("a#b", 1, 1)
         );
+
         let (parsed, unparsed) = config::parse_hdd_config(
             "mfschunk保存数据的路径，建议使用单独的LVM 逻辑卷\n*/data/mfs/ 10GiB\n/mnt/a\n",
         );
@@ -1143,6 +1189,7 @@ mod tests {
              /data/d e\n\
              */data/f 1 TiB\n",
         );
+
         let (_, cluster, remarks) = draft_and_load(&machines);
         let disks = cluster
             .node("node3")
@@ -1158,11 +1205,13 @@ mod tests {
                 ("/data/c", Some('<'), Some("-5GiB"))
             ]
         );
+
         let remark_for = |path: &str| format!("node3: /etc/mfs/mfshdd.cfg has the line {path:?}");
         assert_eq!(
             remarks_of_severity(&remarks, RemarkSeverity::Blocker),
             [remark_for("/data/d e"), remark_for("*/data/f 1 TiB")]
         );
+
         let changes = remarks_of_severity(&remarks, RemarkSeverity::Change).join("; ");
         assert!(
             changes.contains("the limit 90% of /data/a")
@@ -1185,10 +1234,12 @@ mod tests {
             "AUTH_CODE = mfspassword\nHDD_CONF_FILENAME = /etc/mfs/second.hdd\n",
         );
         put_file(&mut machines[2], "/etc/mfs/second.hdd", "/data/second\n");
+
         let (_, cluster, remarks) = draft_and_load(&machines);
         let disks: Vec<&str> =
             cluster.node("node3").unwrap().disks.iter().map(|d| d.path.as_str()).collect();
         assert_eq!(disks, ["/data/mfs"]);
+
         let changes = remarks_of_severity(&remarks, RemarkSeverity::Change);
         assert!(
             changes.contains(
@@ -1212,6 +1263,7 @@ mod tests {
                 f.master, f.mount.port, f.mount.folder, f.mount.path, f.mount.options
             )
         };
+
         let shown: Vec<String> = all.iter().map(show).collect();
         assert_eq!(
             shown,
@@ -1222,6 +1274,7 @@ mod tests {
             ]
         );
         assert_eq!(all[1].mount.form, MountForm::Nfs);
+
         let command = |line: &str| {
             config::parse_mfsmount_args(&line.split(' ').collect::<Vec<_>>()).map(|f| show(&f))
         };
@@ -1259,6 +1312,7 @@ mod tests {
                 "# TOPOLOGY_FILENAME = {dir}/exportsx\n EXPORTS_FILENAME={dir}/exports # ours\n"
             ),
         );
+
         let text = run_shell(
             &SCRIPT.split("echo ---\n").nth(1).unwrap().replace("/etc/mfs/", &dir.path_of("")),
         );
@@ -1268,6 +1322,7 @@ mod tests {
                 .all(|path| text.lines().any(|line| line == path)),
             "{text}"
         );
+
         let settings = "AUTH_CODE = mfspassword\n\
                         DATA_PATH = /data/drbd/mfs\n\
                         EXPORTS_FILENAME = /data/drbd/exports\n";
@@ -1276,6 +1331,7 @@ mod tests {
             remarks_of_severity(&draft_and_load(&machines).2, RemarkSeverity::Blocker),
             ["node1: /data/drbd/exports has no exports"]
         );
+
         put_file(&mut machines[5], "/data/drbd/exports", "* / ro,password=x\n");
         assert_eq!(draft_and_load(&machines).0.exports.len(), 1);
     }
@@ -1291,6 +1347,7 @@ mod tests {
         for name in ["check", "cron.hourly/mfs", "notify", "old"] {
             dir.write(name, "#!/bin/sh\n");
         }
+
         dir.write(
             "crontab",
             format!(
@@ -1299,6 +1356,7 @@ mod tests {
                  * * * * * {dir}/program; sh {dir}/plain.sh\n"
             ),
         );
+
         let conf = [
             &b"! \xd6\xd0\xce\xc4\n\xce\xc4 notify_master \""[..],
             dir.path_of("notify").as_bytes(),
@@ -1306,6 +1364,7 @@ mod tests {
         ]
         .concat();
         dir.write("keepalived/keepalived.conf", conf);
+
         let paths = SCRIPT.split("echo ---\n").nth(1).unwrap().replace("/etc/", &dir.path_of(""));
         let text = run_shell(&format!("{BOUNDED_FUNCTION}{paths}"));
         let names = ["default/keepalived", "mfs", "check", "notify", "old", "plain.sh", "program"];
@@ -1359,6 +1418,7 @@ mod tests {
                     .collect::<Vec<_>>(),
             )
         };
+
         assert_eq!(discover(), None, "it does not answer");
         let params = "mfsmaster: 10.0.0.1\n\
                       mfsport: 9500\n\
@@ -1371,6 +1431,7 @@ mod tests {
                       mfsnoxattrs: (defined)\n\
                       mfscachemode: NEVER\n\
                       master_sesflags: 0\n";
+
         mount.write(".params", params);
         let found = discover().unwrap();
         assert_eq!(
@@ -1398,6 +1459,7 @@ mod tests {
                 proc.write(&format!("{pid}/{name}"), text);
             }
         }
+
         let processes =
             SCRIPT.split("echo ---").next().unwrap().replace("/proc/", &proc.path_of(""));
         let text = run_shell(&processes);

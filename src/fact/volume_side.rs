@@ -157,6 +157,7 @@ pub fn parse_volume_side(output: &str) -> Result<VolumeSide, FactError> {
             }
         }
     }
+
     let mut changes: Vec<&str> = changes.lines().collect();
     // If reading failed at the end, the reason follows the changes.
     if let Some(reason) = changes.last().and_then(|l| l.strip_prefix("unread=")) {
@@ -166,6 +167,7 @@ pub fn parse_volume_side(output: &str) -> Result<VolumeSide, FactError> {
     if let Some(reason) = keys.get("unread") {
         side.read_error = Some((*reason).to_owned());
     }
+
     side.changes = changes.into_iter().filter_map(ChangelogEntry::parse).collect();
     let required = |key: &str| {
         keys.get(key)
@@ -248,6 +250,7 @@ mod tests {
              19: 16999"
         ))
         .unwrap();
+
         assert_eq!(
             (side.read_method.as_str(), &side.read_error),
             ("a snapshot of the volume", &None)
@@ -260,6 +263,7 @@ mod tests {
             (side.changes[&17].operation.as_str(), side.save_space_kib),
             ("CREATE", Some((70_000, 3_000_000)))
         );
+
         let generation = side.generation.unwrap();
         assert_eq!((generation.current, generation.history.len()), (0x8E7B_13C2_A0F6_AF8A, 1));
         assert_eq!(side.kernel_log.len(), 1);

@@ -226,11 +226,13 @@ mod tests {
             ("vdx/size", "4194304\n"),
             ("vdx/slaves/sdy/device/rescan", ""),
         ]);
+
         for (name, target) in
             [("class/sdx", "sdx"), ("class/sdx1", "sdx/sdx1"), ("class/vdx", "vdx")]
         {
             dir.symlink(name, &dir.path_of(target));
         }
+
         let programs = r#"pvs() {
   printf '  %s\n' 'vg|1|/dev/sdx1|1069547520|1048576' 'vg|1|/dev/vdx|2143289344|1048576' 'vg|2|/dev/vdx|4194304|1048576' \
     'other|1|/dev/vdx|4194304|1048576' '|1|/dev/vdx|0|0' 'vg|1|[unknown]|4194304|0'
@@ -252,6 +254,7 @@ set -- /dev/vg/no /dev/no /no vg
             tool: PartitionTool::Parted,
             kind: crate::fact::block::GPT_LVM.into(),
         };
+
         let first = PhysicalVolumeSize {
             path: "/dev/sdx1".into(),
             extent_bytes: 1020 << 20,
@@ -266,6 +269,7 @@ set -- /dev/vg/no /dev/no /no vg
             device_bytes: 2 << 30,
             partition: None,
         };
+
         assert_eq!(layers.physical_volumes, [first, second]);
         for rescanned in ["sdx", "vdx/slaves/sdy"] {
             assert_eq!(

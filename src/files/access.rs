@@ -89,6 +89,7 @@ pub fn find_access_routes<'a>(
     };
     let mut nodes: Vec<&Node> = cluster.nodes.iter().collect();
     nodes.sort_by_key(|node| rank(node));
+
     let route_via = |node: &'a Node| {
         let covered = |e: &&ExportRule| {
             network_contains(&e.network, node.address)
@@ -137,6 +138,7 @@ mod tests {
             make_export("*", "/", &["rw"], None),
             make_export("*", "/business1", &["rw", "maproot=0"], None),
         ];
+
         let names = |need| {
             find_access_routes(&cluster, need)
                 .iter()
@@ -150,6 +152,7 @@ mod tests {
         );
         assert_eq!(names(RequiredAccess::Read), [("node7", true), ("node3", false)]);
         assert!(names(RequiredAccess::Admin).is_empty() && names(RequiredAccess::Trash).is_empty());
+
         cluster.exports[0].options.push("disable=chown:rmdir".into());
         let count = |need| find_access_routes(&cluster, need).len();
         assert_eq!((count(RequiredAccess::Write), count(RequiredAccess::Delete)), (1, 0));

@@ -20,6 +20,7 @@ pub fn parse_path(input: &[u8]) -> Result<Vec<u8>, String> {
             display_path(input)
         ));
     }
+
     let mut path = Vec::with_capacity(input.len());
     for name in input.split(|b| *b == b'/').filter(|n| !n.is_empty()) {
         if name == b"." || name == b".." {
@@ -83,6 +84,7 @@ pub fn display_path(path: &[u8]) -> String {
             || text.starts_with("$'");
         return if needs_quotes { shell::shell_quote(text) } else { text.to_owned() };
     }
+
     let mut shown = String::from("$'");
     for piece in path.utf8_chunks() {
         for c in piece.valid().chars() {
@@ -99,6 +101,7 @@ pub fn display_path(path: &[u8]) -> String {
         }
         piece.invalid().iter().for_each(|b| push_octal_escape(&mut shown, *b));
     }
+
     shown.push('\'');
     shown
 }

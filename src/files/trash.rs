@@ -64,6 +64,7 @@ impl TrashPattern {
                 format!("{}: the number is missing: id:1234", path::display_path(input))
             });
         }
+
         if input.starts_with(b"/") {
             return path::parse_path(input).map(|path| Self::Path(LiteralOrGlob::new(path)));
         }
@@ -168,6 +169,7 @@ pub fn select_deleted_files(files: Vec<TrashEntry>, patterns: &[TrashPattern]) -
                 break;
             }
         }
+
         // An earlier pattern may have taken the same files.
         let is_match = |file: &TrashEntry| {
             [false, true]
@@ -178,10 +180,12 @@ pub fn select_deleted_files(files: Vec<TrashEntry>, patterns: &[TrashPattern]) -
             unmatched.push(pattern.display());
         }
     }
+
     let by_path = patterns.iter().any(|pattern| matches!(pattern, TrashPattern::Path(_)));
     let truncated_paths =
         files.iter().flatten().filter(|file| by_path && !file.has_complete_path()).count();
     selected.sort_unstable_by(|(a, _), (b, _)| a.path.cmp(&b.path).then(a.inode.cmp(&b.inode)));
+
     let (files, matched_len) = selected.into_iter().unzip();
     TrashSelection { files, matched_lens: matched_len, unmatched, truncated_paths }
 }

@@ -86,6 +86,7 @@ pub fn find_adoption_blockers(
                 .to_owned(),
         });
     }
+
     blockers.extend(check_drbd_in_sync(&facts.drbd.resource(cluster).cloned().unwrap_or_default()));
     blockers.extend(check_volume_is_xfs(&facts.mounts, &cluster.mount_point));
     // Metadata that lies directly in the mount point is moved to the directory that the inventory
@@ -100,6 +101,7 @@ pub fn find_adoption_blockers(
                 .to_owned(),
         });
     }
+
     let on_node = |node: &Node, refusal: StepRefusal| StepRefusal {
         found: format!("{}: {}", node.name, refusal.found),
         ..refusal
@@ -114,6 +116,7 @@ pub fn find_adoption_blockers(
                 .map(|refusal| on_node(node, refusal)),
         );
     }
+
     blockers.extend(
         facts_of(state, &cluster.peer(from).name)
             .and_then(|other| check_same_versions(&facts.packages, &other.packages)),
@@ -126,6 +129,7 @@ pub fn find_adoption_blockers(
         ];
         blockers.extend(node_blockers.into_iter().flatten().map(|refusal| on_node(node, refusal)));
     }
+
     // A chunkserver on the active master's machine connects from the virtual IP.
     let belongs_to = |node: &Node, address: Ipv4Addr| {
         node.address == address || (node.name == from.name && address == cluster.vip.address)
@@ -136,6 +140,7 @@ pub fn find_adoption_blockers(
     let peers = facts.moosefs.peers.get(&master_port(cluster, "MATOCS_LISTEN_PORT", 9420));
     let unknown: Vec<String> =
         peers.into_iter().flatten().filter(|a| !is_known(**a)).map(ToString::to_string).collect();
+
     if !unknown.is_empty() {
         blockers.push(StepRefusal {
             found: format!(
@@ -147,6 +152,7 @@ pub fn find_adoption_blockers(
                 .to_owned(),
         });
     }
+
     let connected =
         |node: &Node| peers.into_iter().flatten().any(|address| belongs_to(node, *address));
     let disconnected: Vec<&str> = cluster
@@ -154,6 +160,7 @@ pub fn find_adoption_blockers(
         .filter(|node| !connected(node))
         .map(|node| node.name.as_str())
         .collect();
+
     // After an interrupted run the chunkservers may still be reconnecting, and the adoption waits
     // for them.
     if !disconnected.is_empty() && adoption_stage(facts) == AdoptionStage::NotStarted {
@@ -165,6 +172,7 @@ pub fn find_adoption_blockers(
             fix: "start them, and wait until they are connected".to_owned(),
         });
     }
+
     for node in cluster.nodes_with_role(NodeRole::Chunkserver) {
         if let Some(Err(reason)) = state.get(&node.name) {
             blockers.push(unreachable_refusal(node, reason));
@@ -310,6 +318,7 @@ mod tests {
                 0o644,
             );
         }
+
         match remaining_adoption_work(&world.cluster, &world.state).unwrap() {
             RemainingAdoptionWork::Everything(from, to) => format!("{} to {}", from.name, to.name),
             RemainingAdoptionWork::AfterSwitchover => "rest".to_owned(),
@@ -335,6 +344,7 @@ mod tests {
         );
         assert_eq!(describe_remaining_work(["done", "active"], [false, false]), "rest");
         assert_eq!(describe_remaining_work(["done", "done"], [false, false]), "nothing");
+
         let mut world = StepFixture::new();
         world.state.insert("node2".into(), Err("no route".into()));
         assert!(remaining_adoption_work(&world.cluster, &world.state).is_err());
@@ -364,6 +374,7 @@ mod tests {
         let peers = [43, 44].map(|last| Ipv4Addr::new(172, 16, 0, last));
         world.facts_mut("node1").moosefs.peers.insert(9420, peers.into());
         assert!(is_refused_with(&world, "not connected to the master: node5"));
+
         world.set_file("node1", ha_layout::ADOPTION_STATE_FILE, "active\n", 0o600);
         assert!(!is_refused_with(&world, "not connected to the master"), "it may be coming back");
         assert!(!is_refused_with(&world, "different versions"));
@@ -373,6 +384,7 @@ mod tests {
             is_refused_with(&world, "node5: the package moosefs-chunkserver is not installed"),
             "it was built from source"
         );
+
         world.install_package("node5", "moosefs-chunkserver", "3.0.117-1");
         assert!(!is_refused_with(&world, "node5: the package"));
         world.set_unit("node5", moosefs_layout::CHUNKSERVER_UNIT, "inactive", "masked");
@@ -397,6 +409,7 @@ mod tests {
             all.iter()
                 .find_map(|r| r.found.split_once("172.16.0.47: ").map(|(_, more)| more.to_owned()))
         };
+
         let web = "vrrp_instance VI_WEB {\n virtual_ipaddress {\n 172.16.0.50/24 dev eth0\n }\n}\n";
         assert_eq!(refused("node1", ""), None);
         assert_eq!(refused("node1", web).as_deref(), Some("vrrp_instance VI_WEB"));

@@ -146,6 +146,7 @@ mod tests {
             );
             assert_eq!(find_definition(entry.id), Some(entry));
         }
+
         assert!(find_definition("no-such-finding").is_none());
         assert!(
             similar_ids("stale-metdata").contains(&"stale-metadata"),
@@ -189,6 +190,7 @@ mod tests {
             .unwrap()
             .to_owned();
         append_rule_source(Path::new("src/health"), &mut text);
+
         let used: BTreeSet<&str> = text
             .match_indices("::")
             .filter_map(|(at, _)| leading_constant_name(&text[at + 2..]))
@@ -215,6 +217,7 @@ mod tests {
                 assert!(used.contains(name), "no rule tells {name} of catalogue/{file}.rs");
             }
         }
+
         assert_eq!(named, all_definitions().count());
         assert_eq!(
             text.matches("FindingDefinition {").count(),
@@ -263,6 +266,7 @@ mod tests {
             .unwrap();
             return;
         }
+
         assert!(
             written == now,
             "docs/findings.md is not current: run this test with UPDATE_DOCS=1"

@@ -115,6 +115,7 @@ pub fn compare_client_mounts(
     // mfsctl's temporary admin mount leaves a session behind if it could not unmount cleanly. That
     // session belongs to no client and expires by itself.
     sessions.retain(|s| s.connections > 0 || s.mount_point != ADMIN_MOUNT);
+
     let mut statuses = Vec::new();
     for view in report.with_role(NodeRole::Client) {
         let Some(node) = cluster.node(&view.name) else { continue };
@@ -143,6 +144,7 @@ pub fn compare_client_mounts(
                 session,
                 state: ClientMountState::Unknown,
             };
+
             let served = mount
                 .zip(facts)
                 .is_some_and(|(mount, facts)| is_mount_served(cluster, mount, facts));
@@ -154,6 +156,7 @@ pub fn compare_client_mounts(
             statuses.push(status);
         }
     }
+
     // The remaining sessions have no matching mount, or come from machines that are not clients.
     for session in sessions {
         let node = report.nodes.iter().find(|n| report.is_source_address(n, session.address));
@@ -197,6 +200,7 @@ pub fn mark_mounts_of_deleted_directories(report: &mut ClusterReport, state: &mu
             }
         }
     }
+
     for (name, path) in lost {
         let mut mounts = report
             .nodes
@@ -324,6 +328,7 @@ mod tests {
         add_mount(&mut world, "node6", "/mnt/mfs", true);
         add_mount(&mut world, "node6", "/srv/own", true);
         add_mount(&mut world, "node7", "/mnt/mfs", false);
+
         let old = ClientSession { connections: 0, ..session_from(11, 2, "/mnt/mfs") };
         let passed = ClientSession { connections: 0, ..session_from(13, 6, ADMIN_MOUNT) };
         let sessions = vec![
@@ -334,6 +339,7 @@ mod tests {
             session_from(99, 4, "/x"),
             session_from(13, 5, "/mnt/gone"),
         ];
+
         let rows = mount_statuses(&world, Some(sessions));
         assert_eq!(
             summarize_states(&rows),
@@ -367,12 +373,14 @@ mod tests {
             .flat_map(|node| &mut node.mounts)
             .for_each(|mount| mount.responds = Some(true));
         mark_mounts_of_deleted_directories(&mut report, &mut world.state);
+
         let rows = compare_client_mounts(&world.cluster, &report, &world.state);
         assert_eq!(
             (rows[0].state, rows[1].state),
             (ClientMountState::Hangs, ClientMountState::Healthy)
         );
         assert!(rows[0].failure_reason().contains("its directory was deleted"));
+
         let answers = |name: &str| report.node(name).unwrap().mounts[0].responds;
         assert_eq!((answers("node6"), answers("node7")), (Some(false), Some(true)));
     }
@@ -383,6 +391,7 @@ mod tests {
         add_mount(&mut world, "node6", "/mnt/mfs", true);
         assert_eq!(mount_statuses(&world, Some(Vec::new()))[0].state, ClientMountState::NoSession);
         assert_eq!(mount_statuses(&world, None)[0].state, ClientMountState::Unknown);
+
         world
             .facts_mut("node6")
             .moosefs
@@ -393,12 +402,14 @@ mod tests {
             ClientMountState::Healthy,
             "it is seen at another address"
         );
+
         let left = ClientSession { connections: 0, ..session_from(11, 1, "/mnt/mfs") };
         assert_eq!(
             mount_statuses(&world, Some(vec![left]))[0].state,
             ClientMountState::NoSession,
             "a master that was cut off still serves it"
         );
+
         world.add_mount("node7", "systemd-1", "/mnt/mfs", "autofs");
         assert_eq!(mount_statuses(&world, Some(Vec::new()))[1].state, ClientMountState::Healthy);
         world.state.insert("node6".into(), Err("gone".into()));

@@ -39,6 +39,7 @@ impl fmt::Display for CopyLoss {
             StoragePhase::Archive => "old files of ",
             StoragePhase::Trash => "deleted files of ",
         })?;
+
         let (before, after, qualifier) = match self.reduces_copy_count() {
             true => (self.before.placed, self.after.placed, ""),
             false => {
@@ -101,6 +102,7 @@ pub fn losses_from_class_change(
     // Count a chunkserver that is temporarily disconnected, because its copies are deleted when it
     // returns.
     let servers = &servers.iter().map(ChunkserverInfo::as_connected_and_empty).collect::<Vec<_>>();
+
     // Files that are never modified keep the copies of the archive state permanently.
     let least = |class: &StorageClass| {
         let lasting = class
@@ -115,6 +117,7 @@ pub fn losses_from_class_change(
         };
         lasting.reduce(least).unwrap_or_default()
     };
+
     let after = least(to);
     let missing_labels = to.keep_on.unsatisfied_labels(servers);
     let lost = from
@@ -207,6 +210,7 @@ mod tests {
                 &labelled_chunkservers(&["A", "A"]),
             )
         };
+
         assert_eq!(
             format_losses(&lost(&classes)),
             [
@@ -224,6 +228,7 @@ mod tests {
             .iter()
             .all(|loss| loss.class == "3")
         );
+
         classes[0].modes = [LabelMode::Strict; 4];
         assert!(lost(&classes)[0].reduces_copy_count() && !lost(&classes)[0].leaves_no_copies());
         classes[0].create_on = Some(ChunkPlacement::parse("B").unwrap());
@@ -251,6 +256,7 @@ mod tests {
             lost("2", 4, "A,X"),
             ["old: 1 instead of 2 replicas on chunkservers with its labels, missing: X (4 files)"]
         );
+
         for (from, files, to) in [("2", 4, "3"), ("9", 4, "3"), ("3", 0, "1"), ("2", 4, "A,B")] {
             assert!(lost(from, files, to).is_empty(), "{from} to {to}");
         }
@@ -266,6 +272,7 @@ mod tests {
             1,
             "it comes back with its copies"
         );
+
         let mut archived = storage_class("cold", "3", 0);
         archived.archive =
             Some(ArchiveRule { placement: ChunkPlacement::parse("1").unwrap(), after_hours: 24 });
@@ -274,6 +281,7 @@ mod tests {
             1,
             "old files would keep one copy"
         );
+
         archived.archive = Some(ArchiveRule {
             placement: ChunkPlacement::parse("EC4+1").unwrap(),
             after_hours: 24,

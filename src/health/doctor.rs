@@ -62,6 +62,7 @@ pub fn evaluate_doctor_rules(context: &DoctorContext) -> Vec<Finding> {
         .filter(|f| !findings.iter().any(|known| is_duplicate_finding(known, f)))
         .collect();
     findings.extend(additional);
+
     // A node with a checkup has resolved the virtual IP's name itself, and that result replaces the
     // survey's.
     findings.retain(|f| {
@@ -127,6 +128,7 @@ fn evaluate_extra_rules(context: &DoctorContext) -> Vec<Finding> {
             }
         }
     }
+
     extra_rules::check_mtu(context, &mut findings);
     context.vip_usage.add_finding(context.cluster.vip.address, &mut findings);
     extra_rules::check_unauthenticated_access(context, &mut findings);
@@ -169,6 +171,7 @@ mod tests {
                     0o644,
                 );
             }
+
             let checkup = |master: bool| {
                 let unit = [
                     ("Type", "simple"),
@@ -189,6 +192,7 @@ mod tests {
                     ..CheckupFacts::default()
                 }
             };
+
             let examined = world
                 .cluster
                 .nodes
@@ -294,6 +298,7 @@ mod tests {
         });
         assert_eq!(two.iter().filter(|t| *t == "vip-two cluster").count(), 1, "{two:?}");
         assert_eq!(two.iter().filter(|t| *t == "vip-not-on-primary node2").count(), 1, "{two:?}");
+
         let alone = problems_after(|c| {
             c.report.set_drbd_state(
                 "node1",
@@ -303,6 +308,7 @@ mod tests {
                 Some("Split-Brain detected but unresolved".into());
             c.agent_report(0).connection = "StandAlone".into();
         });
+
         let about = alone.iter().filter(|t| t.ends_with(" node1")).collect::<Vec<_>>();
         assert_eq!(about, ["split-brain node1"], "{alone:?}");
         let lost = problems_after(|c| {
@@ -316,6 +322,7 @@ mod tests {
                 .collect::<Vec<_>>(),
             ["master-unreachable node2"]
         );
+
         let tight = problems_after(|c| {
             let space = MetadataVolumeSpace::parse("low 800 2000 100");
             c.agent_report(0).space = space.clone();
@@ -323,10 +330,12 @@ mod tests {
             agent.space = space.map(|space| MetadataVolumeSpace { needed_mib: Some(900), ..space });
         });
         assert_eq!(tight, ["volume-full node1"]);
+
         let script = problems_after(|c| {
             c.agent_reports[1].1 = Err(crate::fact::ha_report::AgentQueryError::AgentMissing)
         });
         assert_eq!(script, ["takeover-unasked node2"]);
+
         let wishes = problems_after(|c| c.agent_report(1).requested_role = "master".into());
         assert!(wishes.contains(&"vrrp-two-masters cluster".to_owned()), "{wishes:?}");
     }
@@ -422,6 +431,7 @@ mod tests {
             .into();
         fixture.world.facts_mut("node3").firewall.backend =
             crate::fact::firewall::FirewallBackend::Ufw;
+
         let fix = |fixture: &DoctorFixture, id: &str| {
             fixture.evaluate().into_iter().find(|f| f.id == Some(id)).unwrap().fix
         };
@@ -433,6 +443,7 @@ mod tests {
             "{drift}"
         );
         assert!(fix(&fixture, "protocol-open").contains("port 9421"));
+
         for (ours, says) in [
             (true, "run `mfsctl provision --limit node3 --only firewall`"),
             (false, "open the ports on the node"),

@@ -75,6 +75,7 @@ pub fn assess_forced_failover(
             format!("run `mfsctl provision --limit {node} --only drbd`, then run this again"),
         ));
     };
+
     // This is checked first, because a peer with the only good data must not be powered off.
     if drbd.connection.is_connected() && drbd.disk != DrbdDataState::UpToDate {
         return Err((
@@ -88,12 +89,14 @@ pub fn assess_forced_failover(
             ),
         ));
     }
+
     if drbd.connection.is_connected() && drbd.peer_role == DrbdResourceRole::Primary {
         return Err((
             format!("{peer} is alive: DRBD is connected to it and it is Primary"),
             format!("power off {peer}, then run this again"),
         ));
     }
+
     let mut known = vec![format!("{node}: {} {}/{}", drbd.connection, drbd.disk, drbd.peer_disk)];
     let mut unknown = Vec::new();
     known.push(match votes.total {
@@ -109,6 +112,7 @@ pub fn assess_forced_failover(
             votes.abstaining
         ));
     }
+
     // Next to a diskless peer, DRBD reports any data as up to date. Only a majority of the
     // witnesses can confirm that this peer did not continue alone earlier.
     let peer_lost_disk = matches!(
@@ -119,6 +123,7 @@ pub fn assess_forced_failover(
         || peer_lost_disk
             && votes.total > 0
             && (votes.answered - votes.held_by_peer) * 2 <= votes.total;
+
     // While connected, both nodes hold the same data and DRBD allows only one Primary, so no votes
     // are needed.
     let connected_in_sync = drbd.connection == DrbdConnectionState::Connected
@@ -132,12 +137,14 @@ pub fn assess_forced_failover(
         (true, _) => ForceLevel::Seize,
         (false, _) => ForceLevel::WithoutWitnesses,
     };
+
     if drbd.connection.is_connected() {
         let hint = if connected_in_sync { ": leave it on" } else { "" };
         known.push(format!("{peer}'s DRBD is connected, as {}{hint}", drbd.peer_role));
     } else {
         unknown.push(format!("whether {peer} is off, or only unreachable from here"));
     }
+
     let (older_data, loss) = match (&drbd.disk, force_level) {
         _ if connected_in_sync => (false, "nothing: both sides hold the same data".to_owned()),
         (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::Claim) => (
@@ -212,6 +219,7 @@ mod tests {
         const DISKLESS: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----";
         const TOGETHER: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
         const ALL: &str = "all changes that node1 made alone";
+
         // DRBD's state, whether the peer continued alone, and the holder that each witness names
         // (`-` for no answer).
         for (state, peer_continued_alone, holders, force_level, loss) in [
@@ -269,6 +277,7 @@ mod tests {
                 "{link}: {why}: {fix}"
             );
         }
+
         let (why, fix) = refused("cs:Connected ro:Secondary/Primary ds:Diskless/UpToDate");
         assert!(
             why.contains("not complete (Diskless)") && !fix.contains("power off"),
@@ -290,6 +299,7 @@ mod tests {
                 .older_data
             );
         }
+
         assert!(
             assess_on_node2(
                 "cs:WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown C r-----",

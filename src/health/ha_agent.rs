@@ -33,6 +33,7 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
                     .to_owned(),
             ),
         };
+
         findings.add_with_fix(
             &ha_agent::TAKEOVER_UNASKED,
             node,
@@ -41,6 +42,7 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
             fix,
         );
     }
+
     for report in &reports {
         if let Some(extent) = report.rolled_back {
             rollback::add_rollback_finding(&mut findings, &report.node, extent);
@@ -48,6 +50,7 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
         if let Some(failure) = report.checkpoint_failure {
             rollback::add_checkpoint_finding(&mut findings, &report.node, failure);
         }
+
         check_agent_units(report, &mut findings);
         check_node_fitness(report, &mut findings);
         if let Some(ready) = report
@@ -57,9 +60,11 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
         {
             rules::add_unready_standby_finding(&report.node, &ready.obstacles, &mut findings);
         }
+
         check_role_consistency(report, &mut findings);
         check_witness_votes(report, &mut findings);
     }
+
     let all_answered = reports.len() == agent_reports.len();
     check_pair_roles(&reports, all_answered, &mut findings);
     check_pauses(&reports, &mut findings);
@@ -154,6 +159,7 @@ fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
             findings.add_with_fix(&ha_agent::AGENT_UNFIT, &report.node, message, "healthy", fix);
         }
     }
+
     if let Some(fault) = &report.fault {
         let message = format!(
             "locked out by a fault for another {}: {}",
@@ -162,6 +168,7 @@ fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
         );
         findings.add(&ha_agent::TAKEOVER_FAULT, &report.node, message, "no fault");
     }
+
     if let Some(definition) =
         drbd::explain_connection_state(&DrbdConnectionState::from_drbd_name(&report.connection))
             .definition
@@ -196,6 +203,7 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
         );
         return;
     }
+
     let primary = report.role == "Primary";
     if let Some(space) = report.space.as_ref().filter(|s| primary && s.state != SpaceState::Ok) {
         let in_sync = [&report.connection, &report.disk, &report.peer_disk].map(String::as_str)
@@ -215,6 +223,7 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
             fix,
         );
     }
+
     let mut add_if =
         |condition: bool, definition: &FindingDefinition, message: &str, expected: &str| {
             if condition {
@@ -268,6 +277,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             "both masters use the same witnesses",
         );
     }
+
     if report.witness_list_outdated {
         findings.add(
             &ha_agent::WITNESS_LIST_OUTDATED,
@@ -276,6 +286,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             "the current list",
         );
     }
+
     let Some(votes) = &report.votes else {
         findings.add(
             &ha_agent::VOTES_ASKED,
@@ -285,6 +296,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
         );
         return;
     };
+
     let majority_answered = report.has_majority_where(WitnessVoteState::can_vote);
     let has_majority = report.has_majority_where(
         |v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node),
@@ -294,6 +306,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
         .filter(|(_, v)| **v == WitnessVoteState::Silent)
         .map(|(a, _)| a.to_string())
         .collect();
+
     if !silent.is_empty() {
         let message = format!(
             "{} of {} witnesses do not answer: {}",
@@ -313,6 +326,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             );
         }
     }
+
     let abstaining: Vec<String> = votes
         .iter()
         .filter(|(_, v)| **v == WitnessVoteState::Abstains)
@@ -339,6 +353,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             );
         }
     }
+
     // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all
     // has been reported above.
     let is_about_silent = |reason: &str| {
@@ -358,6 +373,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             "all chunkservers answer",
         );
     }
+
     if report.holds_votes && !has_majority && majority_answered {
         let others = votes.values().filter_map(|v| match v {
             WitnessVoteState::Held(holder) if *holder != report.node => Some(holder.clone()),
@@ -400,6 +416,7 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
             super::rules::pair::two_primaries_fix(holders.len()),
         );
     }
+
     if holders.len() > 1 {
         findings.add(
             &pair::VIP_TWO,
@@ -408,6 +425,7 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
             "one holder",
         );
     }
+
     if primaries.is_empty() && all_answered && !reports.iter().any(|r| r.busy) {
         findings.add(
             &pair::DRBD_NO_PRIMARY,
@@ -416,6 +434,7 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
             "one Primary",
         );
     }
+
     if let [a, b] = reports
         && reports.iter().all(|r| r.connection == "Connected" && !r.busy)
     {
@@ -535,6 +554,7 @@ mod tests {
                 set_by: "ann@desk".into(),
             })
         }
+
         let cases: &[(&str, InjectFault)] = &[
             ("critical cluster: m1 and m2 are both Primary", |_, b| b.role = "Primary".into()),
             ("critical m2: the node has the virtual IP, but is not Primary", |_, b| b.vip = true),
@@ -621,10 +641,12 @@ mod tests {
                 b.unhealthy_reason = "the disk is Diskless".into();
             }),
         ];
+
         for (expected, inject_fault) in cases {
             let text = describe_findings(inject_fault);
             assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
         }
+
         let lost = evaluate_agent_reports(&[
             ("m1".into(), Ok(healthy_agent_reports("m1", "m2").0)),
             ("m2".into(), Err(AgentQueryError::Failed("unreachable".into()))),
@@ -637,6 +659,7 @@ mod tests {
             "{}",
             lost[0].fix
         );
+
         let old = evaluate_agent_reports(&[
             ("m1".into(), Ok(healthy_agent_reports("m1", "m2").0)),
             ("m2".into(), Err(AgentQueryError::AgentMissing)),
@@ -686,12 +709,14 @@ mod tests {
             ),
             ""
         );
+
         let text = describe_findings(|a, _| {
             a.busy = true;
             a.mounted = false;
             a.listening = false;
         });
         assert_eq!(text, "notice m1: a promotion or demotion is in progress\n");
+
         let text = describe_findings(|a, _| {
             a.healthy = Some(false);
             a.unhealthy_reason = "planned switchover to m2 (mfsctl)".into();
@@ -712,6 +737,7 @@ mod tests {
                 && transitions[1].contains("m2 becomes active"),
             "{transitions:?}"
         );
+
         let transitions =
             describe_moves_after_release(&agent_reports_with(|a, _| a.disk = "Diskless".into()));
         assert!(

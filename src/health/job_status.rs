@@ -34,6 +34,7 @@ impl Serialize for JobStatus {
             last_success: Option<&'a JobResult>,
             error: Option<&'a str>,
         }
+
         let job = &self.job;
         let last_success = self.last_success();
         let error = self.error();

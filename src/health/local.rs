@@ -153,6 +153,7 @@ impl NodeLocalState {
             wrong_master_hosts: find_wrong_master_hosts(cluster, node, facts),
             ..Self::default()
         };
+
         if node.has_role(NodeRole::Master) {
             local.fill_master_fields(cluster, node, facts);
         }
@@ -177,6 +178,7 @@ impl NodeLocalState {
                 facts.moosefs.under_mount_point.iter().chain(listed).collect();
             self.under_mount_point = names.into_iter().cloned().collect();
         }
+
         // Until the HA agent is installed, keepalived has its package's default configuration and
         // must not be started.
         let is_set_up = facts.units.get(ha_layout::HA_UNIT).exists();
@@ -188,6 +190,7 @@ impl NodeLocalState {
                 && !fact.is_active()
                 && facts.moosefs.process_blocking_unit(unit, &fact).is_none()
         };
+
         self.stopped_units =
             [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT]
                 .into_iter()
@@ -196,6 +199,7 @@ impl NodeLocalState {
                 .collect();
         self.previous_vips = old_vip::leftover_vips(cluster, node, facts);
         self.has_metadata_template = data.files.contains_key("metadata.mfs.empty");
+
         let saved = |(path, header): (&String, &MetadataHeader)| {
             matches!(header, MetadataHeader::Saved { .. }).then(|| path.clone())
         };
@@ -203,10 +207,12 @@ impl NodeLocalState {
             facts.moosefs.default_dir_headers.iter().filter_map(saved).collect();
         self.volume_bytes = facts.drbd.bytes;
         self.drbd_version = facts.drbd.status.version.clone();
+
         let resource = facts.files.content(&ha_layout::drbd_resource_file(cluster));
         self.drbd_secret_matches = resource
             .and_then(parse_shared_secret)
             .map(|secret| secret == cluster.drbd.secret.expose());
+
         let config = facts.files.content(moosefs_layout::MASTER_CFG);
         self.changelog_mode = config
             .map(|text| read_setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
@@ -215,6 +221,7 @@ impl NodeLocalState {
             .filter(|_| !facts.ha_agent.has_proven_flushes());
         self.unsynced_changes_reason =
             lack.map(|lack| format!("{lack}: {}", lack.capability.without));
+
         let version = facts.version_of(capability::ExternalProgram::Master);
         self.non_rotating_version = version
             .filter(|version| capability::master_never_rotates_changelogs(*version))
@@ -320,6 +327,7 @@ fn find_mismatched_scripts(facts: &HostFacts) -> (Vec<String>, Vec<String>) {
         };
         list.push(path.to_owned());
     }
+
     let has_current_script =
         scripts.into_iter().any(|(path, expected)| facts.files.content(path) == Some(expected));
     if has_current_script && facts.node_program.version.as_deref() != Some(node_program::VERSION) {
@@ -351,6 +359,7 @@ fn find_wrong_master_hosts(
         (NodeRole::Chunkserver, moosefs_layout::CHUNKSERVER_CFG, &node.chunkserver),
     ];
     let mut wrong = BTreeMap::new();
+
     for (_, path, settings) in files.into_iter().filter(|(role, ..)| node.has_role(*role)) {
         let Some(text) = facts.files.content(path) else { continue };
         // The daemons' own default (man mfschunkserver.cfg).
@@ -396,12 +405,14 @@ mod tests {
         for name in ["metadata.mfs", "changelog.0.mfs", "metadata.mfs.empty", "stats.mfs"] {
             facts.moosefs.data.files.insert(name.into(), MetadataFileStat::default());
         }
+
         facts.moosefs.under_mount_point.push("mfs".into());
         facts.mounts.dir_entries.insert("/data/drbd".into(), vec!["mfs".into(), ".hidden".into()]);
         let local = local_state_of(&world, "node2");
         assert_eq!(local.stale_metadata, ["changelog.0.mfs", "metadata.mfs"]);
         assert_eq!(local.under_mount_point, [".hidden", "mfs"]);
         assert!(local.has_metadata_template);
+
         world.add_mount("node2", "/dev/drbd0", "/data/drbd", "xfs");
         let local = local_state_of(&world, "node2");
         assert!(
@@ -423,6 +434,7 @@ mod tests {
                 options,
             }
         };
+
         for (options, expected) in [
             ("rw,errors=remount-ro", false),
             ("ro,errors=remount-ro", true),
@@ -431,6 +443,7 @@ mod tests {
             world.facts_mut("node1").mounts.mounted = vec![mounted(options)];
             assert_eq!(local_state_of(&world, "node1").read_only == ["/"], expected, "{options}");
         }
+
         world.facts_mut("node1").system.free.insert("/run".into(), 4096);
         assert_eq!(local_state_of(&world, "node1").free_bytes["/run"], 4096);
     }
@@ -469,6 +482,7 @@ mod tests {
             0o640,
         );
         world.set_file("node4", moosefs_layout::HDD_CFG, "# only a comment\n\n", 0o640);
+
         let one = local_state_of(&world, "node1");
         let two = local_state_of(&world, "node2");
         let three = local_state_of(&world, "node3");
@@ -482,6 +496,7 @@ mod tests {
             (four.directory_count, four.unmounted_disks),
             (Some(0), vec!["/mnt/mfs1".to_owned()])
         );
+
         for name in ["node1", "node2", "node3"] {
             let view = NodeView::from_facts(
                 &world.cluster,
@@ -535,6 +550,7 @@ mod tests {
         world.set_file("node3", ha_layout::WITNESS_SCRIPT, "#!/bin/sh\n# of old\n", 0o755);
         world.set_file("node1", ha_layout::HA_SCRIPT, HA_WRAPPER_SCRIPT, 0o755);
         assert_eq!(local_state_of(&world, "node1").old_scripts, [ha_layout::HA_PROGRAM]);
+
         world.facts_mut("node1").node_program.version = Some(node_program::VERSION.to_owned());
         let local = local_state_of(&world, "node3");
         assert_eq!(local.installed.keys().collect::<Vec<_>>(), ["moosefs-chunkserver"]);
@@ -542,6 +558,7 @@ mod tests {
             (local.old_scripts, local_state_of(&world, "node1").old_scripts),
             (vec![ha_layout::WITNESS_SCRIPT.to_owned()], Vec::new())
         );
+
         // A script that was edited by hand does not count as newer.
         for (text, newer) in [
             (format!("{HA_WRAPPER_SCRIPT}# mine\n"), false),

@@ -54,6 +54,7 @@ impl NodeView {
             view.drill = facts.drill.clone();
             view.master_enabled = Some(facts.units.get(MASTER_UNIT).is_enabled());
         }
+
         if node.has_role(NodeRole::Metalogger) {
             view.metalogger_running = Some(facts.moosefs.is_running("mfsmetalogger"));
             view.metalogger_copy = Some(build_metalogger_copy_view(facts));
@@ -63,6 +64,7 @@ impl NodeView {
             view.expected_disks
                 .retain(|path| departure.stage(Some(path)) != Some(DepartureStage::Left));
         }
+
         view.local = Some(NodeLocalState::from_facts(cluster, node, facts));
         for mount in &mut view.mounts {
             let mounted = facts.client_mount(&mount.path).is_some();
@@ -92,6 +94,7 @@ fn find_promotion_obstacles(facts: &HostFacts, primary: Option<bool>) -> Vec<Pro
     {
         return Vec::new();
     }
+
     let mut obstacles =
         agent_facts.readiness.as_ref().map(|r| r.obstacles.clone()).unwrap_or_default();
     // The readiness check may be a minute old, so take the rejected settings from the latest trial.
@@ -112,6 +115,7 @@ fn find_promotion_obstacles(facts: &HostFacts, primary: Option<bool>) -> Vec<Pro
             ),
         ));
     }
+
     if obstacles.iter().any(|l| l.kind == "keepalived") {
         return obstacles;
     }
@@ -212,6 +216,7 @@ fn build_agent_view(agent_facts: &HaAgentFacts, obstacles: Vec<PromotionObstacle
         ),
         None => (false, "does not run".to_owned()),
     };
+
     // Settings that mfsmaster rejects have a rule of their own.
     let others: Vec<PromotionObstacle> = obstacles
         .iter()
@@ -306,10 +311,12 @@ mod tests {
             space: None,
             obstacles: Vec::new(),
         };
+
         assert_eq!(
             build_agent_view(&fit, Vec::new()),
             view(true, "healthy, requested role master, holds the votes")
         );
+
         let unfit = HaAgentFacts {
             healthy: Some(false),
             unhealthy_reason: "disk Diskless".into(),
@@ -333,6 +340,7 @@ mod tests {
             join_obstacle_reasons(&find_promotion_obstacles(facts, Some(false)))
         };
         assert!(reasons(&facts).contains("keepalived is not running"));
+
         let running = crate::fact::unit::UnitFacts {
             load: "loaded".into(),
             active: "active".into(),
@@ -340,6 +348,7 @@ mod tests {
         };
         facts.units.0.insert(KEEPALIVED_UNIT.to_owned(), running);
         assert_eq!(reasons(&facts), "");
+
         for (wish, expected) in [
             (Some("fault"), "its last message: fault"),
             (Some("stop"), "its last message: stop"),
@@ -352,6 +361,7 @@ mod tests {
                 "whoever serves is judged otherwise"
             );
         }
+
         facts.ha_agent.requested_role = Some("backup".into());
         let ready = |age, kind: &str| crate::fact::ha_report::StandbyReadiness {
             age,
@@ -364,11 +374,13 @@ mod tests {
                 .note
                 .ends_with("but could not take over: there is no user mfs")
         );
+
         facts.ha_agent.readiness = Some(ready(601, ""));
         assert_eq!(
             reasons(&facts),
             "the node has not checked for 10 min whether it could take over"
         );
+
         facts.ha_agent.healthy = Some(false);
         assert!(
             find_promotion_obstacles(&facts, Some(false)).is_empty(),
@@ -388,6 +400,7 @@ mod tests {
             "",
         )
         .unwrap();
+
         let view = NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0);
         assert_eq!(*view.facts, facts);
         assert_eq!(
@@ -399,6 +412,7 @@ mod tests {
             (Some(false), Some(false), Some(false))
         );
         assert_eq!((view.chunkserver_running, view.clock_offset_ms), (None, Some(0)));
+
         facts.mounts.mounted[0].source = "/dev/sdb1".into();
         assert_eq!(
             NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0).volume_mounted,
@@ -465,16 +479,19 @@ mod tests {
         let mut facts = HostFacts::default();
         facts.system.epoch = 1000.7;
         assert_eq!(build_metalogger_copy_view(&facts), MetaloggerCopyView::default());
+
         let file = |modified| MetadataFileStat { modified, ..MetadataFileStat::default() };
         facts.moosefs.metalogger.files.insert("changelog_ml.0.mfs".into(), file(990));
         facts.moosefs.metalogger.files.insert("metadata_ml.mfs.back".into(), file(400));
         facts.moosefs.metalogger_last_change = Some(41);
+
         // Without a full copy nothing can be restored, but the received changes are still reported.
         let view = build_metalogger_copy_view(&facts);
         assert_eq!(
             (view.next_change, view.change_age, view.saved_version, view.saved_age),
             (Some(42), Some(10), None, None)
         );
+
         let saved = MetadataHeader::Saved { format: "MFSM 2.0".into(), version: 50, id: 1 };
         facts.moosefs.metalogger.headers.insert("metadata_ml.mfs.back".into(), saved);
         let view = build_metalogger_copy_view(&facts);
@@ -483,6 +500,7 @@ mod tests {
             (Some(50), Some(50), Some(600))
         );
         assert_eq!((view.changes_behind(60), view.changes_behind(49)), (Some(10), Some(0)));
+
         // MooseFS 4.56.5 to 4.57.4 never starts a second changelog, so nothing is deleted.
         assert_eq!(view.oldest_age, None);
         for (name, modified) in [

@@ -167,6 +167,7 @@ pub fn assess_stop(
         members::check_client_stop(report, request, &mut impact)
             .map(|result| result.with_name(CheckName::Clients)),
     );
+
     let safety = worst_safety(&results);
     let nodes = report
         .nodes
@@ -242,6 +243,7 @@ mod tests {
             (StopSafety::Safe, vec![]),
             "{assessment:#?}"
         );
+
         let chunks = assessment.impact.chunks.unwrap_or_default();
         assert_eq!(
             (chunks.missing, chunks.max_endangered, chunks.max_undergoal),
@@ -291,6 +293,7 @@ mod tests {
             (0, 20),
             "40 copies make 20 chunks of two"
         );
+
         let services = assess_service(
             &report_with_chunks(&[(3, 3, 7)], [7, 7, 7]),
             &["node3", "node4"],
@@ -312,6 +315,7 @@ mod tests {
             assessment.impact.chunks.map(|c| c.single_copy),
             Some(CountBounds { min: 0, max: 6 })
         );
+
         // 25 copies, of which 20 at most can be copies of the 20 chunks with two
         let assessment = assess_machines(
             &report_with_chunks(&[(2, 2, 20), (1, 1, 6)], [25, 11, 10]),
@@ -321,6 +325,7 @@ mod tests {
             assessment.impact.chunks.map(|c| c.single_copy),
             Some(CountBounds { min: 5, max: 6 })
         );
+
         // no copy at all there
         let assessment = assess_machines(&report_with_chunks(&[(1, 1, 6)], [0, 3, 3]), &["node3"]);
         assert_eq!(assessment.safety, StopSafety::Safe, "{assessment:#?}");
@@ -366,21 +371,25 @@ mod tests {
             assessment.impact.replication_held_seconds, None,
             "it is away without maintenance"
         );
+
         report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::Temporary(None);
         assert_eq!(
             assess_machines(&report, &["node3"]).impact.replication_held_seconds,
             Some(1800)
         );
+
         let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
         report.master_report_mut().chunkservers[2].removal = DiskRemovalState::InProgress;
         report.master_report_mut().chunks.regular.undergoal = 2;
         assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["removal"]);
+
         report.master_report_mut().chunks.regular.undergoal = 0;
         assert_eq!(
             assess_machines(&report, &["node3"]).safety,
             StopSafety::Safe,
             "nobody needs what is left there"
         );
+
         let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
         let mut stranger = report.master_report_mut().chunkservers[0].clone();
         stranger.address = std::net::Ipv4Addr::new(10, 9, 9, 9);
@@ -404,11 +413,13 @@ mod tests {
             ["chunks"],
             "it runs, and is on its way back"
         );
+
         report.node_mut("node3").chunkserver_running = Some(false);
         assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Safe);
         assert!(
             failed_check_names(&assess_machines(&report, &["node3", "node4"])).contains(&"chunks")
         );
+
         report.master_report_mut().chunks.all.missing = 1;
         assert_eq!(
             failed_check_names(&assess_machines(&report, &["node3"])),
@@ -429,6 +440,7 @@ mod tests {
             note: "new memory".to_owned(),
         };
         report.node_mut("node1").maintenance_expiries.insert(key, limit);
+
         let assessment = assess_machines(&report, &["node3"]);
         assert_eq!(failed_check_names(&assessment), ["maintenance"]);
         assert!(
@@ -455,12 +467,14 @@ mod tests {
         assert!(
             failed_check_names(&assess_machines(&report, &["node1", "node2"])).contains(&"master")
         );
+
         let mut syncing = report.clone();
         syncing.set_drbd_state(
             "node1",
             "cs:SyncTarget ro:Primary/Secondary ds:Inconsistent/UpToDate C r-----",
         );
         assert_eq!(failed_check_names(&assess_machines(&syncing, &["node2"])), ["master"]);
+
         let mut lost = report.clone();
         lost.make_unreachable("node1");
         assert_eq!(assess_machines(&lost, &["node2"]).safety, StopSafety::Unknown);
@@ -487,10 +501,12 @@ mod tests {
                 ))
                 .contains(&"witnesses")
             };
+
             let healthy = || report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
             assert!(!failed(&healthy(), &["node3"]) && !failed(&healthy(), &["node2"]));
             assert!(failed(&healthy(), &["node2", "node3"]));
             assert_eq!(failed(&healthy(), &["node3", "node4"]), count == 2);
+
             let second_failures: [fn(&mut ClusterReport); 3] = [
                 |report| report.make_unreachable("node2"),
                 |report| {
@@ -501,11 +517,13 @@ mod tests {
                 },
                 |report| report.facts_mut("node1").ha_agent.holds_votes = true,
             ];
+
             for inject in second_failures {
                 let mut report = healthy();
                 inject(&mut report);
                 assert!(failed(&report, &["node3"]));
             }
+
             let mut report = healthy();
             report.make_unreachable("node3");
             assert!(failed(&report, &["node2"]));
@@ -531,11 +549,13 @@ mod tests {
             failed_check_names(&assess_service(&report, &["node1", "node2"], NodeRole::Metalogger)),
             ["metaloggers-left"]
         );
+
         let one = assess_service(&report, &["node2"], NodeRole::Metalogger);
         assert_eq!((one.safety, one.impact.metaloggers_left), (StopSafety::Safe, 1));
         assert_eq!(assess_machines(&report, &["node6"]).impact.mounts, ["node6:/mnt/mfs"]);
         report.master_report_mut().sessions[0].open_files = 2;
         assert_eq!(failed_check_names(&assess_machines(&report, &["node6"])), ["clients"]);
+
         std::sync::Arc::make_mut(&mut report.node_mut("node6").facts).mounts_idle = true;
         assert_eq!(
             assess_machines(&report, &["node6"]).safety,

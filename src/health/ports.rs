@@ -81,6 +81,7 @@ pub fn required_port_probes(cluster: &Cluster, report: &ClusterReport) -> Vec<Po
                 actual: None,
             });
         };
+
         for (role, key, default, service) in MASTER_PORTS {
             if node.has_role(role) {
                 let port = moosefs::master_port(cluster, key, default);
@@ -98,6 +99,7 @@ pub fn required_port_probes(cluster: &Cluster, report: &ClusterReport) -> Vec<Po
                 }
             }
         }
+
         if node.has_role(NodeRole::Master) {
             let peer = cluster.peer(node);
             add(
@@ -117,6 +119,7 @@ pub fn required_port_probes(cluster: &Cluster, report: &ClusterReport) -> Vec<Po
                 );
             }
         }
+
         if node.has_role(NodeRole::Client) || node.has_role(NodeRole::Chunkserver) {
             for server in
                 cluster.nodes_with_role(NodeRole::Chunkserver).filter(|s| s.name != node.name)
@@ -244,6 +247,7 @@ pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec
             (&node::PORT_BLOCKED, PortReachability::Timeout, "gets no answer"),
             (&node::PORT_BLOCKED, PortReachability::Unreachable, "finds no route"),
         ];
+
         // A finding about the virtual IP is attributed to its holder.
         let holder = report
             .nodes
@@ -256,6 +260,7 @@ pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec
             if from.is_empty() {
                 continue;
             }
+
             let closed = group.iter().any(|a| {
                 from.contains(&a.from.as_str())
                     && matches!(a.expected, ExpectedPortState::Closed(_))
@@ -330,6 +335,7 @@ mod tests {
         let all = probes_with_results(&report, expected_result);
         assert_eq!(describe_findings(&report, &all), Vec::<String>::new());
         assert!(all.iter().all(|a| a.is_as_expected() == Some(true)));
+
         let has = |from: &str, to: &str, port: u16| {
             all.iter().find(|a| a.from == from && a.to == to && a.port == port).map(|a| &a.expected)
         };
@@ -342,6 +348,7 @@ mod tests {
         assert_eq!(has("node2", "mfsmaster", 9425), Some(&ExpectedPortState::Open));
         assert_eq!(has("node2", "mfsmaster", 9419), Some(&ExpectedPortState::Open));
         assert_eq!(has("node3", "mfsmaster", 9421), None);
+
         let targets = probe_targets_by_node(&all);
         assert!(
             !targets["node1"].contains(&([172, 16, 0, 42].into(), 7788)),
@@ -387,6 +394,7 @@ mod tests {
             ),
             "{problems:#?}"
         );
+
         let fixes: Vec<String> =
             evaluate_port_probes(&report, &all).into_iter().map(|f| f.fix).collect();
         assert!(
@@ -394,6 +402,7 @@ mod tests {
                 && fixes[2].contains("to 172.16.0.44 port 9422/tcp"),
             "{fixes:#?}"
         );
+
         // Enterprise Linux 7 has no nft.
         let blocked: Vec<Finding> = evaluate_port_probes(&report, &all)
             .into_iter()
@@ -434,6 +443,7 @@ mod tests {
                 "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----",
             );
         }
+
         let all = probes_with_results(&report, |a| {
             if a.port == 7788 { PortReachability::Timeout } else { expected_result(a) }
         });
@@ -444,10 +454,12 @@ mod tests {
                 || problems[1].contains("172.16.0.41:7788 (replication)"),
             "{problems:#?}"
         );
+
         report.set_drbd_state(
             "node2",
             "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----",
         );
+
         let expected = required_port_probes(&testing::reference_cluster(), &report)
             .into_iter()
             .find(|a| a.from == "node1" && a.port == 7788)

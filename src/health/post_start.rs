@@ -24,6 +24,7 @@ pub fn check_services_started(
     let serves = |n: &NodeView| n.vip_present == Some(true) && n.master_running == Some(true);
     let is_fit = |n: &NodeView| serves(n) || n.agent.as_ref().is_some_and(|a| a.healthy);
     let is_logging = |n: &NodeView| report.metalogger(n).is_some();
+
     // A mount that the master rejects responds too. A missing session alone proves nothing, because
     // the master may see the client at another address.
     let is_rejected = |n: &NodeView, m: &MountView| {
@@ -105,15 +106,18 @@ mod tests {
             "{:?}",
             check_services_started(&report, &nodes, &roles)
         );
+
         report.master_report_mut().chunkservers[1].connected = false;
         report.master_report_mut().metaloggers.pop();
         report.node_mut("node7").mounts[0].mounted = Some(false);
         report.agent_mut("node2").healthy = false;
+
         let messages: Vec<String> = check_services_started(&report, &nodes, &roles)
             .into_iter()
             .map(|a| a.measured)
             .collect();
         assert_eq!(messages, ["not: node2", "not: node4", "not: node2", "not: node7"]);
+
         report.make_unreachable("node4");
         let one = check_services_started(
             &report,

@@ -351,6 +351,7 @@ mod tests {
                     .insert("metadata_ml.mfs.back".to_owned(), saved_header(ID));
                 world.set_file(node, "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = x\n", 0o640);
             }
+
             let active = world.facts_mut("node1");
             active.moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(ID));
             active.moosefs.data.files.insert(
@@ -572,6 +573,7 @@ mod tests {
                 s.world.facts_mut("node1").moosefs.metalogger.headers.clear()
             }),
         ];
+
         assert_failure_cases(
             cases,
             SwitchoverFixture::healthy,
@@ -590,6 +592,7 @@ mod tests {
             MetadataFileStat { size: 60 << 20, ..MetadataFileStat::default() },
         );
         assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
+
         fixture.world.facts_mut("node1").moosefs.data.files.remove("metadata.mfs.back.tmp");
         let result = fixture.preflight_result("volume-space");
         assert!(
@@ -633,12 +636,14 @@ mod tests {
             !target_can_take_over(&SwitchoverFixture::healthy().context()),
             "without a version nothing is known"
         );
+
         let fix = fixture(old, four).preflight_result("same-versions").fix;
         assert!(
             fix.starts_with("`mfsctl upgrade masters --to 4.57.6` switches over")
                 && fix.contains("node1 too: it cannot read what node2"),
             "{fix}"
         );
+
         let fix = fixture(four, old).preflight_result("same-versions").fix;
         assert!(
             fix.starts_with("`mfsctl upgrade masters --to 4.57.6` upgrades node2 first"),
@@ -660,10 +665,12 @@ mod tests {
         assert_eq!(installed("4.57.6-1", "4.59.2-1"), ["same-versions"]);
         assert_eq!(installed("4.57.6-1", "4.57.6-1"), ["same-versions"]);
         assert!(target_can_take_over(&fixture.context()));
+
         let restart = check_metadata_format_reversible(&fixture.context(), fixture.context().from);
         assert!(restart.is_some_and(
             |result| result.measured == "MooseFS 3.0.117 runs, node1 would start 4.57.6"
         ));
+
         // Masters that were built by hand may have run so for years, and could not be upgraded
         // before they are adopted.
         let adoption = crate::playbook::load_embedded_playbook("adopt").unwrap().gates;
@@ -671,12 +678,14 @@ mod tests {
             summarize_failures(run_preflight_checks(&adoption, &fixture.context())).0,
             Vec::<&str>::new()
         );
+
         let fix = fixture.preflight_result("same-versions").fix;
         assert!(
             fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up")
                 && fix.contains("MooseFS 3.0.117 cannot read"),
             "{fix}"
         );
+
         fixture.report.master_report_mut().version =
             moosefs::protocol::ReleaseVersion::new(4, 57, 6);
         assert_eq!(fixture.failed_preflight_checks().0, Vec::<&str>::new(), "it runs already");
@@ -714,6 +723,7 @@ mod tests {
         );
         fixture.world.set_file("node2", ha_layout::DRBD_COMMON, &common(""), 0o644);
         assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
+
         fixture.world.set_file(
             "node2",
             ha_layout::DRBD_COMMON,
@@ -780,6 +790,7 @@ mod tests {
             ["master-answers", "metadata-stored", "chunkservers-connected", "metaloggers-current"],
             "{messages}"
         );
+
         let mut fixture = SwitchoverFixture::healthy();
         fixture.report.make_unreachable("node2");
         fixture.world.state.insert("node2".to_owned(), Err("no route to host".to_owned()));
@@ -837,6 +848,7 @@ mod tests {
                 )
             }),
         ];
+
         assert_failure_cases(
             cases,
             SwitchoverFixture::after_switchover,
@@ -923,6 +935,7 @@ mod tests {
                 );
                 fixture.world.facts_mut(node).drbd.backing = backing;
             }
+
             fixture.world.facts_mut("node2").drbd.kernel_log =
                 log.iter().map(|line| (*line).to_owned()).collect();
             assert_eq!(

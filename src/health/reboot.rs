@@ -132,6 +132,7 @@ pub fn check_next_kernel(
              kernel"
         ),
     };
+
     let measured = format!("{name} would boot kernel {kernel}, which has {module}");
     Some(
         CheckResult::new(next_major == Some(major), measured, format!("DRBD {major}"), fix)
@@ -249,6 +250,7 @@ mod tests {
                 .map(|check| check.name)
                 .collect()
         };
+
         assert_eq!(failed_checks(|_| {}), []);
         assert_eq!(
             failed_checks(|report| report.make_unreachable("node3")),

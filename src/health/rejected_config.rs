@@ -22,6 +22,7 @@ pub(super) fn check_configuration_accepted(report: &ClusterReport, findings: &mu
         else {
             continue;
         };
+
         let expected = "mfsmaster starts and accepts its whole configuration";
         if let Some(reason) = &trial.skipped_reason {
             findings.add(
@@ -31,10 +32,12 @@ pub(super) fn check_configuration_accepted(report: &ClusterReport, findings: &mu
                 expected,
             );
         }
+
         let peer_accounts = report
             .with_role(NodeRole::Master)
             .find(|peer_accounts| peer_accounts.name != *name)
             .map(|peer_accounts| &peer_accounts.facts.ha_agent.accounts);
+
         // A missing exports file has a finding of its own.
         for rejection in trial.rejections.iter().filter(|_| !local.exports_missing) {
             let fix = rejected_config_fix(rejection, name, peer_accounts);
@@ -79,6 +82,7 @@ pub fn rejected_config_fix(
             ),
         };
     }
+
     if rejection.contains("can't find user with uid") {
         return format!(
             "add the GID in the inventory's exports (mapall=UID:GID), then {provision}"
@@ -124,11 +128,13 @@ mod tests {
             "{}",
             one.fix
         );
+
         let [one] =
             &findings_for_trial(&["mfsmaster would not start: no exports defined !!!"], None)[..]
         else {
             panic!("one finding")
         };
+
         assert_eq!(one.severity, Severity::Critical);
         assert!(one.fix.contains("`mfsctl provision --only master-config,serving`"), "{}", one.fix);
     }

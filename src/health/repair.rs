@@ -47,6 +47,7 @@ pub fn reasons_chunks_may_return(
             reasons.push(format!("the chunkserver {node} is offline"));
         }
     }
+
     for node in
         cluster.nodes_with_role(NodeRole::Chunkserver).filter(|n| !given_up_nodes.contains(&n.name))
     {
@@ -61,6 +62,7 @@ pub fn reasons_chunks_may_return(
             ));
         }
     }
+
     let progress = master_report.chunks.progress;
     if progress.connecting || progress.disconnecting {
         reasons.push(
@@ -119,6 +121,7 @@ pub fn describe_unavailable_disks(
             .chain(disks.iter().map(|d| d.path.as_str()))
             .map(|p| p.trim_end_matches('/'))
             .collect();
+
         for path in
             paths.into_iter().filter(|path| !given_up_disks.contains(&format!("{name}:{path}")))
         {
@@ -221,11 +224,13 @@ mod tests {
             "the disk node3:/mnt/mfs1 is not used by the chunkserver"
         );
         assert_eq!(reasons_for(Ok(Vec::new()), &["node3:/mnt/mfs1"]), "");
+
         let scanning = ChunkserverDisk { scanning: true, ..healthy_disk("/mnt/mfs1/") };
         assert_eq!(
             reasons_for(Ok(vec![scanning]), &[]),
             "the disk node3:/mnt/mfs1 is still being scanned"
         );
+
         let damaged = ChunkserverDisk { damaged: true, ..healthy_disk("/mnt/mfs1/") };
         assert_eq!(
             reasons_for(Ok(vec![damaged]), &[]),

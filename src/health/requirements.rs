@@ -97,6 +97,7 @@ pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node
         .take(cluster.nodes.len())
         .skip(1);
     let mut destinations = Vec::new();
+
     for other in others.clone().filter(|other| {
         is_master || (other.has_role(NodeRole::Master) && !uses_separate_network(cluster, node))
     }) {
@@ -116,6 +117,7 @@ pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node
             ports.filter(|port| *port != cluster.moosefs.cgi_port).map(|port| (other, port)),
         );
     }
+
     if node.has_role(NodeRole::Client) || node.has_role(NodeRole::Chunkserver) {
         let servers = others
             .filter(|other| other.has_role(NodeRole::Chunkserver))
@@ -143,6 +145,7 @@ pub fn check_node(
             fix,
         ));
     }
+
     if !facts.missing_programs.iter().any(|program| program == "ip") {
         unmet.extend(check_addresses(cluster, node, facts));
     }
@@ -177,6 +180,7 @@ fn check_machine(
             "add memory or swap",
         );
     }
+
     for program in facts
         .missing_programs
         .iter()
@@ -189,6 +193,7 @@ fn check_machine(
             "install it",
         );
     }
+
     let no_modules = facts
         .container
         .as_ref()
@@ -209,6 +214,7 @@ fn check_machine(
             add(CheckName::Kernel, true, format!("a client needs /dev/fuse, but {reason}"), fix);
         }
     }
+
     let (free_bytes, path) = (system.free_root, "/").min((system.free_var, "/var"));
     if free_bytes >> 20 < MIN_FREE_MIB {
         add(
@@ -218,6 +224,7 @@ fn check_machine(
             &format!("free {MIN_FREE_MIB} MiB on that file system"),
         );
     }
+
     if is_master && system.memory >> 20 < MIN_MASTER_MEMORY_MIB {
         let fix = format!(
             "give a master {MIN_MASTER_MEMORY_MIB} MiB, and 350 MiB more for each million files"
@@ -253,6 +260,7 @@ fn check_addresses(
             .blocking_if(is_master),
         ];
     };
+
     let fix = "configure it as a static address, or reserve it on the DHCP server";
     let mut unmet = Vec::from_iter(
         is_dynamic.then(|| warning(format!("its address {address} comes from DHCP"), fix)),
@@ -416,6 +424,7 @@ mod tests {
             }),
             ("node6", "addresses warns", |_, facts| facts.is_dynamic_by_address.clear()),
         ];
+
         let cluster = reference_cluster();
         for (index, (name, expected, change)) in cases.into_iter().enumerate() {
             let node = cluster.node(name).unwrap();
@@ -433,6 +442,7 @@ mod tests {
                     .collect(),
                 ..RequirementFacts::default()
             };
+
             change(&mut system, &mut facts);
             let describe = |unmet: &UnmetRequirement| {
                 format!("{} {}", unmet.name, if unmet.blocks { "blocks" } else { "warns" })

@@ -219,6 +219,7 @@ impl RestoreChoice {
                 self.next
             ));
         };
+
         let to = self.loss.changes.map_or(self.next - 1, |lost| lost.to);
         let loss = RestoreLoss {
             changes: Some(ChangeRange { from: change, to }),
@@ -267,6 +268,7 @@ pub fn assess_restore_sources(
     let eligible = |n: usize| from.map_or(relevant[n], |from| from == n);
     let newest = find_newest_change(sources, &reach, evidence, &relevant);
     let ids: BTreeSet<u64> = reach.iter().flatten().filter_map(|c| c.id).collect();
+
     // If the sources belong to several file systems, none is chosen unless something identifies the
     // right one.
     let mut choice = if id.is_none() && ids.len() > 1 {
@@ -280,6 +282,7 @@ pub fn assess_restore_sources(
         };
         choose_best_source(sources, &reach, newest, &constraints)
     };
+
     if let Some(choice) = choice
         .as_mut()
         .filter(|choice| evidence.live_version.is_none() && choice.loss.unknown_loss.is_none())
@@ -293,6 +296,7 @@ pub fn assess_restore_sources(
         };
         choice.loss.unknown_loss = find_unread_changes(sources, evidence).map(describe);
     }
+
     let mut rated: Vec<RatedSource> = sources
         .iter()
         .enumerate()
@@ -326,6 +330,7 @@ pub fn assess_restore_sources(
             }
         })
         .collect();
+
     let base = choice.as_ref().map(|c| c.base);
     rated.sort_by_key(|j| {
         let reach = j.reach.as_ref().map(|c| (c.next_version, c.torn.is_empty(), c.version));
@@ -354,6 +359,7 @@ fn determine_file_system_id(
         Some((id, count)) => return (Some(id), format!("{count} chunkserver disks belong to it")),
         None => {}
     }
+
     let id_of =
         |source: &RestoreSource| furthest_candidate_of_any_id(source.contents.as_ref().ok()?)?.id;
     let named = from.map(|n| &sources[n]).into_iter();
@@ -361,6 +367,7 @@ fn determine_file_system_id(
     if let Some((source, id)) = decisive.find_map(|s| Some((s, id_of(s)?))) {
         return (Some(id), format!("taken from the {}", source.describe_location()));
     }
+
     // Backups count once per file system, because another cluster's backups may be stored next to
     // this one's.
     let (backups, others): (Vec<&RestoreSource>, Vec<&RestoreSource>) =
@@ -542,6 +549,7 @@ fn choose_best_source(
         let (Ok(directory), Some(own_reach)) = (&sources[base].contents, &reach[base]) else {
             continue;
         };
+
         // A source that the operator named is used on its own.
         let is_live_volume = constraints.live && sources[base].kind == RestoreSourceKind::Volume;
         let others = (0..sources.len()).filter(|n| {
@@ -565,6 +573,7 @@ fn choose_best_source(
             Reverse(sources[base].kind),
             candidate.version,
         );
+
         let newest = if is_live_volume {
             NewestKnownChange { next: candidate.next_version, time: None }
         } else {
@@ -715,6 +724,7 @@ mod tests {
                 content,
             }
         };
+
         MetadataDirectory {
             path: "/d".into(),
             present: true,
@@ -785,6 +795,7 @@ mod tests {
             (150, Some(ChangeRange { from: 150, to: 199 }), true)
         );
         assert_eq!(choice.clone().truncate_before(100).unwrap().next, 100);
+
         for outside in [99, 200] {
             assert!(
                 choice.clone().truncate_before(outside).unwrap_err().contains("reach version 200")
@@ -827,6 +838,7 @@ mod tests {
             (choice.base, choice.extension, choice.next, choice.loss.needs_acceptance()),
             (1, None, 200, false)
         );
+
         let rows: Vec<(&str, SourceRating, Option<u64>)> = assessment
             .sources
             .iter()
@@ -853,6 +865,7 @@ mod tests {
             metalogger_source("m2", 100, 185),
         ];
         let choice = assess_without_evidence(&sources).choice.unwrap();
+
         // The metalogger alone reaches as far: one source is better than two.
         assert_eq!((choice.base, choice.extension, choice.next), (1, None, 186));
         // It began later than the volume's metadata: only both together reach so far.
@@ -884,11 +897,13 @@ mod tests {
         ];
         let assessment = assess_without_evidence(&sources);
         let choice = assessment.choice.unwrap();
+
         // The other metalogger's changes after its gap continue from change 190 of this one.
         assert_eq!(
             (choice.base, choice.extension, choice.next, choice.loss.changes),
             (1, Some(2), 200, None)
         );
+
         // The last second before the end may be in neither.
         assert!(choice.loss.unknown_loss.unwrap().contains("after version 200"));
         let alone =
@@ -898,6 +913,7 @@ mod tests {
             (151, Some(ChangeRange { from: 151, to: 199 }))
         );
         assert_eq!(alone.loss.times.1, Some(1_700_000_199));
+
         let empty = assessment.sources.iter().find(|j| j.location == "volume on m1").unwrap();
         assert_eq!(
             (empty.rating, empty.reason.as_str()),
@@ -920,12 +936,14 @@ mod tests {
             None,
             "one against one: nobody can tell"
         );
+
         let evidence = RestoreEvidence {
             disks_by_id: BTreeMap::from([(ID, 3)]),
             ..RestoreEvidence::default()
         };
         let assessment = assess_restore_sources(&sources, &evidence, None);
         assert_eq!(assessment.choice.as_ref().map(|c| (c.base, c.next)), Some((1, 191)));
+
         let other = assessment.sources.iter().find(|j| j.name == "m1").unwrap();
         assert!(
             other.rating == SourceRating::Unusable
@@ -982,6 +1000,7 @@ mod tests {
                 && loss.needs_acceptance()
                 && loss.unknown_loss.unwrap().contains("after version 100")
         );
+
         let clean = [volume_source(&[("metadata.mfs", metadata_bytes(100, ID))])];
         assert!(!assess_without_evidence(&clean).choice.unwrap().loss.needs_acceptance());
         // Changes that the master reported are lost if the metalogger did not receive them.
@@ -991,6 +1010,7 @@ mod tests {
             None,
         );
         assert_eq!(live.choice.unwrap().loss.changes, Some(ChangeRange { from: 121, to: 139 }));
+
         // A metalogger read a moment later is not ahead of the volume that serves.
         let sources = [
             volume_source(&[
@@ -1015,11 +1035,13 @@ mod tests {
         let unknown = |sources: &[RestoreSource]| {
             assess_without_evidence(sources).choice.unwrap().loss.unknown_loss.unwrap_or_default()
         };
+
         // A metalogger that stopped an hour ago looks the same as one that is up to date.
         assert!(
             unknown(&[gone, metalogger_source("m1", 100, 150)])
                 .contains("may lack the last second")
         );
+
         let unread = restore_source(
             RestoreSourceKind::Volume,
             "m1",
@@ -1028,12 +1050,14 @@ mod tests {
         assert!(
             unknown(&[unread, metalogger_source("m1", 100, 150)]).contains("after version 151")
         );
+
         // The standby was shut down before the last changes.
         let older = volume_source(&[
             ("metadata.mfs.back", metadata_bytes(100, ID)),
             ("changelog.0.mfs", changelog_bytes(90..=150)),
         ]);
         assert!(unknown(&[older, metalogger_source("m1", 100, 180)]).contains("after version 181"));
+
         // The volume's changelogs show how far it went even without its metadata. Changes that a
         // metalogger lacks are added, or reported as lost.
         let log = volume_source(&[("changelog.0.mfs", changelog_bytes(140..=160))]);
@@ -1044,6 +1068,7 @@ mod tests {
             (choice.base, choice.extension, choice.next, choice.loss.needs_acceptance()),
             (1, Some(0), 161, false)
         );
+
         let choice = assess_without_evidence(&[
             volume_source(&[("changelog.0.mfs", changelog_bytes(155..=160))]),
             metalogger_source("m1", 100, 150),
@@ -1054,6 +1079,7 @@ mod tests {
             (choice.next, choice.loss.changes, choice.loss.unknown_loss),
             (151, Some(ChangeRange { from: 151, to: 160 }), None)
         );
+
         // Changelogs next to another file system's metadata are no evidence about this one.
         let foreign = volume_source(&[
             ("metadata.mfs.back", metadata_bytes(100, 7)),
@@ -1069,6 +1095,7 @@ mod tests {
                 .unwrap()
                 .loss;
         assert!(loss.changes.is_none() && loss.unknown_loss.is_some(), "{loss:?}");
+
         // A torn last line counts as a change that was never acknowledged only if another source
         // confirms the end.
         let torn = volume_source(&[
@@ -1084,6 +1111,7 @@ mod tests {
             unknown(&[torn.clone(), metalogger_source("m1", 100, 182)])
                 .contains("after version 183")
         );
+
         let path = "/var/lib/mfsctl-restore/1/volume".to_owned();
         let kept = RestoreSource {
             path,
@@ -1091,6 +1119,7 @@ mod tests {
             ..restore_source(RestoreSourceKind::SavedCopy, "m1", torn.contents.clone())
         };
         assert!(unknown(&[torn.clone(), kept]).contains("change 181 is missing"));
+
         for last in [180, 181] {
             assert_eq!(unknown(&[torn.clone(), metalogger_source("m1", 100, last)]), "");
         }
@@ -1110,6 +1139,7 @@ mod tests {
             ]),
             metalogger_source("m2", 100, 199),
         ];
+
         for live in [None, Some(181)] {
             let choice = assess_restore_sources(
                 &sources,
@@ -1143,6 +1173,7 @@ mod tests {
             only(&[("metadata.mfs", metadata_bytes(9, ID)[..20].to_vec())])
                 .contains("metadata.mfs is truncated")
         );
+
         let gif = [b"GIF89a..".to_vec(), metadata_bytes(9, ID)[8..].to_vec()].concat();
         assert!(
             only(&[("metadata.mfs", gif)])
@@ -1150,6 +1181,7 @@ mod tests {
         );
         assert!(only(&[("changelog.0.mfs", changelog_bytes(1..=3))]).contains("without metadata"));
         assert!(only(&[("metadata.mfs", b"MFSM NEW".to_vec())]).contains("EMPTY file system"));
+
         let unread = assess_without_evidence(&[restore_source(
             RestoreSourceKind::Volume,
             "m1",
@@ -1185,6 +1217,7 @@ mod tests {
                 ])),
             )
         };
+
         let files = [
             ("metadata.mfs.back", metadata_bytes(100, ID)),
             ("changelog.0.mfs", changelog_bytes(100..=199)),
@@ -1194,11 +1227,13 @@ mod tests {
             assessment.choice.as_ref().map(|c| (c.base, c.next, c.loss.needs_acceptance())),
             Some((1, 200, false))
         );
+
         let other = assessment.sources.last().unwrap();
         assert!(
             other.changes_behind.is_none() && other.reason.contains("discarded earlier"),
             "{other:?}"
         );
+
         // It is chosen if the operator names it, or if nothing else is left.
         let named = assess_restore_sources(
             &[kept(false), volume_source(&files)],
@@ -1212,6 +1247,7 @@ mod tests {
             assess_without_evidence(&[kept(false), volume_source(&[])]).choice.unwrap().next,
             901
         );
+
         // A copy that the running restore saved counts as current.
         assert_eq!(
             assess_without_evidence(&[kept(true), volume_source(&files)]).choice.unwrap().next,
@@ -1228,6 +1264,7 @@ mod tests {
             ];
             restore_source(RestoreSourceKind::Backup, "", Ok(directory_with(&files)))
         };
+
         // Its own metadata is cut off.
         let heard = |from: u64, last: u64| {
             let files = [
@@ -1244,12 +1281,14 @@ mod tests {
             (3, Some(1), 200, None)
         );
         assert!(choice.loss.unknown_loss.unwrap().contains("may lack the last second"));
+
         let logger = assessment.sources.iter().find(|j| j.name == "m1").unwrap();
         assert!(
             logger.reason.contains("is truncated")
                 && logger.reason.contains("add changes that the best copy lacks"),
             "{logger:?}"
         );
+
         // Named, it is taken as it is.
         let named =
             assess_restore_sources(&sources, &RestoreEvidence::default(), Some(3)).choice.unwrap();
@@ -1257,6 +1296,7 @@ mod tests {
             (named.extension, named.next, named.loss.changes),
             (None, 151, Some(ChangeRange { from: 151, to: 199 }))
         );
+
         // Numbers that follow each other are no proof of one history.
         let choice = assess_without_evidence(&[heard(151, 199), backup(100, 150)]).choice.unwrap();
         assert_eq!(
@@ -1277,12 +1317,14 @@ mod tests {
         let choice = assessment.choice.unwrap();
         assert_eq!((choice.base, choice.next), (2, 1000));
         assert!(choice.loss.unknown_loss.unwrap().contains("all changes after the backup"));
+
         let behind =
             |name: &str| assessment.sources.iter().find(|j| j.name == name).unwrap().changes_behind;
         assert_eq!(behind("m1"), Some(500));
         let named =
             assess_restore_sources(&sources, &RestoreEvidence::default(), Some(1)).choice.unwrap();
         assert_eq!(named.loss.changes, Some(ChangeRange { from: 500, to: 999 }));
+
         // Somebody went back to older metadata after that backup, and the new changes are later.
         let since: Vec<u8> = (400..=499)
             .map(|n| format!("{n}: {}|CREATE(1,g{n})\n", 1_700_009_000 + n))
@@ -1295,10 +1337,12 @@ mod tests {
             ]),
             backup.clone(),
         ];
+
         assert_eq!(
             assess_without_evidence(&sources).choice.map(|c| (c.base, c.next)),
             Some((0, 500))
         );
+
         // It has what the volume lacks, and the volume what came after it.
         let holed = [changelog_bytes(100..=919), changelog_bytes(930..=1100)].concat();
         let sources = [
@@ -1308,6 +1352,7 @@ mod tests {
             ]),
             backup,
         ];
+
         let choice = assess_without_evidence(&sources).choice.unwrap();
         assert_eq!(
             (choice.base, choice.extension, choice.next, choice.loss.needs_acceptance()),
@@ -1355,6 +1400,7 @@ mod tests {
                 ])),
             )
         };
+
         let only_backups = [backup(900, changelog_bytes(900..=999)), backup(400, since())];
         assert_eq!(assess_without_evidence(&only_backups).choice.unwrap().base, 1);
         // Somebody went back to version 400 after that backup, and the volume has lost its metadata
@@ -1369,6 +1415,7 @@ mod tests {
             (choice.base, choice.extension, choice.next, choice.loss.needs_acceptance()),
             (1, Some(0), 500, false)
         );
+
         // Only the backup has what came then. The volume is that of a master that was away.
         let away = volume_source(&[
             ("metadata.mfs.back", metadata_bytes(100, ID)),
@@ -1426,12 +1473,14 @@ mod tests {
                 ..restore_source(RestoreSourceKind::SavedCopy, "m1", Ok(found))
             }
         };
+
         let choice = |after: i64| {
             assess_without_evidence(&[full.clone(), stored(after)])
                 .choice
                 .map(|c| (c.base, c.next, c.loss.needs_acceptance()))
         };
         assert_eq!(choice(101), Some((1, 200, true)));
+
         // Another master has served since.
         assert_eq!(choice(50), Some((0, 181, false)));
     }
@@ -1461,6 +1510,7 @@ mod tests {
             ..restore_source(RestoreSourceKind::Backup, "", Err(String::new()))
         };
         assert!(backup.matches_name("/b/x") && !backup.matches_name("x"));
+
         let logger = metalogger_source("m2", 1, 2);
         assert!(
             logger.matches_name("m2")
@@ -1485,6 +1535,7 @@ mod tests {
         ];
         let assessment = assess_without_evidence(&sources);
         assert_eq!(assessment.choice.unwrap().base, 1);
+
         let why = &assessment.sources.iter().find(|j| j.index == 0).unwrap().reason;
         assert!(
             why.contains(
@@ -1515,6 +1566,7 @@ mod tests {
                 .unwrap()
                 .loss
         };
+
         assert!(
             loss_with_unread("changelog.0.mfs")
                 .unknown_loss
@@ -1522,6 +1574,7 @@ mod tests {
                 .starts_with("changelog.0.mfs of the volume on m1 could not be read")
         );
         assert!(!loss_with_unread("changelog.7.mfs").needs_acceptance());
+
         let evidence =
             RestoreEvidence { unread_side: Some("m2".to_owned()), ..RestoreEvidence::default() };
         let loss =

@@ -60,6 +60,7 @@ pub(super) fn redirect_remedies_to_rollback(findings: &mut [Finding]) {
         id.starts_with("drbd-")
             || [ha_agent::AGENT_UNFIT.id, ha_agent::STANDBY_UNREADY.id].contains(&id)
     };
+
     for finding in findings.iter_mut().filter(|finding| {
         masters.contains(&finding.subject) && finding.id.is_some_and(is_consequence)
     }) {
@@ -87,6 +88,7 @@ mod tests {
             if !is_peer_reachable {
                 report.make_unreachable("node1");
             }
+
             let findings = evaluate_health(&report);
             let find = |id| findings.iter().find(|finding| finding.id == Some(id)).unwrap();
             assert_eq!(

@@ -78,6 +78,7 @@ fn check_swap_and_cpu(cluster: &Cluster, usage: &NodeUsage, findings: &mut Findi
             "none",
         );
     }
+
     // A saturated client only slows itself down.
     let serves = cluster.node(name).is_some_and(|node| {
         node.has_role(NodeRole::Master) || node.has_role(NodeRole::Chunkserver)
@@ -116,6 +117,7 @@ fn check_packet_loss(usage: &ClusterUsage, findings: &mut Findings) {
     } else {
         ("from", from)
     };
+
     for (node, lost) in nodes {
         findings.add(
             &slow::SLOW_NETWORK,
@@ -174,6 +176,7 @@ fn check_background_work(usage: &ClusterUsage, findings: &mut Findings) {
         );
         findings.add(&slow::SLOW_RESYNC, &sync.from, message, "no resync");
     }
+
     let Some(master) = &usage.master else { return };
     let name = master.node.as_deref().unwrap_or(super::CLUSTER);
     if let Some(files) =
@@ -186,6 +189,7 @@ fn check_background_work(usage: &ClusterUsage, findings: &mut Findings) {
             "smaller snapshots",
         );
     }
+
     if let Some(copied) =
         master.copied_last_minute.filter(|copied| *copied >= REPLICATED_CHUNKS_PER_MINUTE)
     {
@@ -223,6 +227,7 @@ fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
             "capacity left for other clients",
         );
     }
+
     // The first client causes the most work for the master, but a slow client may be saturated with
     // less.
     let dominates_master = |client: &&ClientUsage| {
@@ -232,6 +237,7 @@ fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
             && (client.operations_per_second >= BUSY_OPERATIONS_PER_SECOND
                 || changes >= BUSY_CHANGES_PER_SECOND)
     };
+
     let is_saturated = |client: &&ClientUsage| {
         client.processor_percent.is_some_and(|percent| percent >= MOUNT_BUSY_PERCENT)
     };
@@ -252,6 +258,7 @@ fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
         if let Some(percent) = client.processor_percent.filter(|_| is_saturated(&client)) {
             message += &format!("; its mfsmount uses {percent:.0} % of a CPU");
         }
+
         findings.add(
             &slow::SLOW_CLIENT,
             &client.client,
@@ -262,6 +269,7 @@ fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
             findings.cap_last_severity(Severity::Notice);
         }
     }
+
     if let Some(master) =
         usage.master.as_ref().filter(|_| master_cpu_percent >= MASTER_SATURATED_PERCENT)
     {
@@ -352,6 +360,7 @@ mod tests {
             fsync_milliseconds: Some(12.0),
             ..DiskUsage::default()
         };
+
         ClusterUsage {
             master: Some(MasterUsage {
                 node: Some("node1".to_owned()),
@@ -422,6 +431,7 @@ mod tests {
             under_load(&|usage| node_usage_mut(usage, "node7").lost_in_percent = 6.0),
             "slow-network node7: 6 % of the packets to this node are lost"
         );
+
         let slower = DiskSlowdown {
             operation: "fsync".to_owned(),
             factor: 75.0,
@@ -448,6 +458,7 @@ mod tests {
             first_cause(full("node3", "sha256sum")),
             "slow-processor node3: the CPUs are 99 % busy, sha256sum uses 97 % of one CPU"
         );
+
         for (name, process) in
             [("node3", "mfschunkserver"), ("node1", "drbd_r_mfs"), ("node6", "sha256sum")]
         {
@@ -500,6 +511,7 @@ mod tests {
                 ..client_usage("node6", operations, 71.0, bytes)
             };
         };
+
         let cause_for = |operations: &[(&str, f64)], bytes: f64| {
             first_cause(|usage| with(usage, operations, bytes))
         };
@@ -519,6 +531,7 @@ mod tests {
             cause_for(&[("lookup", 300.0), ("mknod", 150.0), ("setattr", 150.0)], 0.0)
                 .contains(": 150 files created per second, ")
         );
+
         let moves = cause_for(&[("writechunk", 2.0)], 5e7);
         assert_eq!(
             moves,

@@ -43,6 +43,7 @@ pub fn compare_generations(
         (false, true) => return GenerationRelation::SecondNewer,
         _ => {}
     }
+
     let ancestors = |g: &GenerationIds| {
         std::iter::once(g.bitmap).chain(g.history.iter().copied()).collect::<Vec<u64>>()
     };
@@ -253,10 +254,12 @@ fn diagnose_replication(
     {
         return (ReplicationDiagnosis::Resyncing, observations);
     }
+
     // One side has already noticed that the link is lost or back, and the other has not.
     if links.iter().any(DrbdConnectionState::is_connected) {
         return (ReplicationDiagnosis::Disconnected, observations);
     }
+
     let last_kernel_message = |pattern: &str| {
         sides.iter().find_map(|s| {
             s.kernel_log.last().filter(|l| l.contains(pattern)).map(|l| format!("{}: {l}", s.node))
@@ -285,6 +288,7 @@ fn diagnose_replication(
         GenerationRelation::Unknown => return with_evidence(ReplicationDiagnosis::Unknown, None),
         _ => {}
     }
+
     let secret = last_kernel_message("Authentication")
         .or_else(|| last_kernel_message("cram-hmac"))
         .or_else(|| last_kernel_message("AuthChallenge"));
@@ -307,6 +311,7 @@ fn find_common_version(first: &VolumeSide, second: &VolumeSide) -> Option<u64> {
     {
         return None;
     }
+
     let from = *first.changes.keys().next()?.max(second.changes.keys().next()?);
     let mut version = None;
     for (id, change) in first.changes.range(from..) {
@@ -357,6 +362,7 @@ fn recommend_side_to_keep(
             ),
         );
     };
+
     let name = |n: usize| sides[n].node.clone();
     if sides[0].filesystem_id().is_some()
         && sides[1].filesystem_id().is_some()
@@ -369,11 +375,13 @@ fn recommend_side_to_keep(
                 .to_owned(),
         );
     }
+
     if common_version.is_none() {
         let reason = "the changelogs do not reach back to the split: the changes of each side \
                       cannot be counted";
         return (None, reason.to_owned());
     }
+
     let better = match a.file_changes.cmp(&b.file_changes).then(a.count.cmp(&b.count)) {
         std::cmp::Ordering::Greater => 0,
         std::cmp::Ordering::Less => 1,
@@ -384,6 +392,7 @@ fn recommend_side_to_keep(
             );
         }
     };
+
     let worse = 1 - better;
     let (more, less) = if better == 0 { (a, b) } else { (b, a) };
     let reason = format!(
@@ -393,6 +402,7 @@ fn recommend_side_to_keep(
         name(worse),
         less.file_changes
     );
+
     let serves = |n: usize| sides[n].vip && sides[n].listening;
     if less.file_changes == 0 {
         return (
@@ -400,6 +410,7 @@ fn recommend_side_to_keep(
             format!("{reason}: discarding {} loses no change of a file", name(worse)),
         );
     }
+
     if serves(worse) && !serves(better) {
         return (
             None,
@@ -409,6 +420,7 @@ fn recommend_side_to_keep(
             ),
         );
     }
+
     let served = if serves(better) { ", and it serves clients now" } else { "" };
     (Some(name(better)), format!("{reason}{served}"))
 }
@@ -464,6 +476,7 @@ mod tests {
             "{:?}",
             diagnosis.evidence
         );
+
         // Five files were made while both were together: 25 changes after the first four, and one
         // more.
         assert_eq!(diagnosis.common_version, Some(31));
@@ -476,6 +489,7 @@ mod tests {
         assert!(one.file_changes > two.file_changes && two.file_changes > 0);
         assert_eq!(diagnosis.keep.as_deref(), Some("m1"));
         assert!(diagnosis.reason.contains("serves clients now"), "{}", diagnosis.reason);
+
         // The order in which they are named changes nothing.
         let other = diagnose_split_brain(&m2, &m1);
         assert_eq!(
@@ -533,6 +547,7 @@ mod tests {
             change(&mut m1, &mut m2);
             diagnose_split_brain(&m1, &m2).state
         };
+
         let cut = |side: &mut VolumeSide| side.connection = "WFConnection".into();
         assert_eq!(with(&|a, b| (cut(a), cut(b)).1), ReplicationDiagnosis::Disconnected);
         // Disconnected by hand, without a kernel message.
@@ -547,6 +562,7 @@ mod tests {
                 .push("block drbd0: The peer's disk size is too small!".into())),
             ReplicationDiagnosis::SizesDiffer
         );
+
         // `provision` refuses volumes that differ, and `grow` masters that are not connected.
         assert!(
             ReplicationDiagnosis::SizesDiffer
@@ -562,6 +578,7 @@ mod tests {
             with(&|a, _| a.generation = Some(parse_generation("1110:2220:3330:0"))),
             ReplicationDiagnosis::Unrelated
         );
+
         let connected = |a: &mut VolumeSide, b: &mut VolumeSide, state: &str| {
             for side in [a, b] {
                 side.connection = state.into();
@@ -575,6 +592,7 @@ mod tests {
             with(&|a, b| (connected(a, b, "Connected"), b.disk = "Diskless".into()).1),
             ReplicationDiagnosis::NoDisk
         );
+
         // An old split brain in the kernel's log is no present one.
         assert_eq!(
             with(&|a, b| (a.kernel_log.push("Split-Brain detected".into()), cut(a), cut(b)).1),

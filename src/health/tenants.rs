@@ -186,6 +186,7 @@ pub fn mounted_tenants_to_create<'a>(
     else {
         return Vec::new();
     };
+
     let with_clients = |tenant: &'a Tenant| {
         tenant.clients.iter().filter_map(move |name| Some((tenant, cluster.node(name)?)))
     };
@@ -289,6 +290,7 @@ mod tests {
             ["node7: /mnt/t", "node8: /mnt/x"]
         );
         assert_eq!(connected_clients(&sample_tenant(), &mounts, false), ["node8: /mnt/x"]);
+
         let status = &tenant_statuses(&world.cluster, &report, &world.state, &mounts)[0];
         assert_eq!(
             (status.directory_exists, status.exported, status.requires_password),
@@ -308,6 +310,7 @@ mod tests {
             password: Some(Secret::new("new")),
         };
         world.cluster.exports.push(own.clone());
+
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
         let mut losing = |text: &str, new: &[ExportRule]| {
             world.set_file("node1", EXPORTS_CFG, text, 0o640);
@@ -317,6 +320,7 @@ mod tests {
             };
             clients_losing_access(&cluster, &world.state, &sample_tenant(), &mounts, true).len()
         };
+
         assert_eq!(losing(general, &[]), 0, "it has the general password");
         assert_eq!(losing(&format!("{general}* /t rw\n"), &[]), 1, "it may have none");
         assert_eq!(losing("", &[]), 1, "nobody knows");
@@ -326,6 +330,7 @@ mod tests {
             password: None,
             ..own.clone()
         };
+
         assert_eq!(losing("* /t rw\n", &[open("rw")]), 0, "it needs none");
         assert_eq!(losing("* /t rw\n", &[open("ro")]), 1, "it could only read");
         assert_eq!(losing("* /t rw,maproot=0\n", &[open("rw")]), 1, "its root would be nobody");
@@ -347,6 +352,7 @@ mod tests {
         };
         world.cluster.exports.push(own);
         world.cluster.tenants.push(sample_tenant());
+
         let (_, mounts) = report_and_mounts(
             &world,
             vec![
@@ -357,6 +363,7 @@ mod tests {
         );
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
         world.set_file("node1", EXPORTS_CFG, &format!("{general}172.16.0.12 /t rw\n"), 0o640);
+
         let rest = world.cluster.without_tenant(&sample_tenant(), true);
         assert_eq!(
             connected_clients(&sample_tenant(), &mounts, false),
@@ -381,6 +388,7 @@ mod tests {
         let now = |world: &StepFixture, folder: &str| describe(world, &[of(1, folder)]);
         let fstab =
             |line: &str| format!("# mfsctl begin mounts\n{line} 0 0\n# mfsctl end mounts\n");
+
         for line in [
             "mfsmount /mnt/t fuse rw,mfsmaster=mfsmaster,mfssubfolder=/t,_netdev",
             "mfsmaster:/t /mnt/t moosefs rw,_netdev",
@@ -390,11 +398,13 @@ mod tests {
             assert_eq!(now(&world, "/t"), None);
             assert_eq!(now(&world, "(not found)"), None, "it was deleted");
         }
+
         world.facts_mut("node6").moosefs.tenants =
             Some([("/t".to_owned(), TenantDir::default())].into());
         assert_eq!(now(&world, "/old"), None, "somebody made another one");
         world.facts_mut("node6").moosefs.tenants = Some(std::collections::BTreeMap::new());
         assert!(now(&world, "/old").is_some());
+
         for other in [
             mount_session(13, 2, "/mnt/t", "/t"),
             mount_session(12, 2, "/mnt/x", "/t"),
@@ -405,11 +415,13 @@ mod tests {
                 "it says nothing of this mount: {other:?}"
             );
         }
+
         assert_eq!(
             describe(&world, &[of(1, "/old"), of(2, "/t")]),
             None,
             "the mount of the old one was detached, and is in use"
         );
+
         let again = format!("mount-{}:remount", escape_mount_point("/mnt/t"));
         world.facts_mut("node7").pending.insert(again.clone());
         assert_eq!(
@@ -417,6 +429,7 @@ mod tests {
             None,
             "the inventory has another folder now, and the mount was in use"
         );
+
         world.facts_mut("node7").pending.remove(&again);
         let mounted = std::mem::take(&mut world.facts_mut("node7").mounts.mounted);
         assert_eq!(now(&world, "/old"), None, "it was detached");
@@ -445,6 +458,7 @@ mod tests {
             change(&mut expected, &mut status);
             !TenantStatus { tenant: &expected, ..status }.is_unhealthy()
         };
+
         assert!(is_healthy(&|_, _| {}), "nothing is wanted");
         assert!(is_healthy(&|t, _| (t.goal, t.trashtime) = (Some(2), Some(3600))));
         assert!(is_healthy(&|t, status| (t.quota, status.quota) = (Some(5), None)), "not known");

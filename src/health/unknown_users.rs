@@ -28,6 +28,7 @@ pub fn find_unknown_users(
             Err(reason.to_string())
         };
     }
+
     let is_connected = |status: &clients::ClientMountStatus| {
         status.session.as_ref().is_some_and(|s| s.connections > 0)
     };
@@ -125,6 +126,7 @@ mod tests {
                 .collect();
             Some(report)
         };
+
         assert_eq!(unknown_users_with(&world, answered(&[], &[43, 44])), Ok(Vec::new()));
         let users = unknown_users_with(&world, answered(&[99], &[43, 98])).unwrap();
         assert!(
@@ -142,6 +144,7 @@ mod tests {
         report.sessions = [11, 99]
             .map(|last| client_session(Ipv4Addr::new(172, 16, 0, last), u32::from(last)))
             .to_vec();
+
         let mounts = clients::compare_client_mounts(
             &world.cluster,
             &report_from_master_only(&world, Some(report)),
@@ -150,6 +153,7 @@ mod tests {
         let old = &world.cluster.exports;
         let mut new = old.clone();
         assert!(mounts_cut_off_by_new_password(old, &new, &mounts).is_empty());
+
         new[0].password = Some(Secret::new("another"));
         assert_eq!(mounts_cut_off_by_new_password(old, &new, &mounts), ["172.16.0.99: /mnt/mfs"]);
         new.push(ExportRule { password: None, ..old[0].clone() });
@@ -164,6 +168,7 @@ mod tests {
             Ok(Vec::new()),
             "there is no takeover anywhere"
         );
+
         world.set_file("node1", HA_CONF, "", 0o600);
         assert_eq!(unknown_users_with(&world, None), Err("no answer".into()));
         world.facts_mut("node1").ha_agent.planned_stop = Some((1, "new rack".into()));
@@ -172,6 +177,7 @@ mod tests {
             Err("no answer".into()),
             "others may only wait for it"
         );
+
         world.facts_mut("node1").ha_agent.planned_stop = Some((1, CLUSTER_REMOVAL_REASON.into()));
         assert_eq!(unknown_users_with(&world, None), Ok(Vec::new()));
         world.state.insert("node1".into(), Err("no route".into()));

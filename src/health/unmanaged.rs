@@ -41,6 +41,7 @@ pub fn assess_unmanaged_cluster(
             remarks.add_for_machine(RemarkSeverity::Blocker, machine, refusal.found, refusal.fix)
         });
     }
+
     let minor: u32 = draft
         .resource
         .device
@@ -54,6 +55,7 @@ pub fn assess_unmanaged_cluster(
             remarks.add_for_machine(RemarkSeverity::Blocker, machine, refusal.found, refusal.fix);
         }
     }
+
     if let [first, second] = masters.as_slice()
         && let Some(refusal) = check_same_versions(&first.packages, &second.packages)
     {
@@ -73,6 +75,7 @@ pub fn assess_unmanaged_cluster(
             remarks.add_for_machine(RemarkSeverity::Blocker, machine, refusal.found, refusal.fix)
         });
     }
+
     machines
         .iter()
         .filter(|m| !has_role(draft, m, NodeRole::Master))
@@ -81,6 +84,7 @@ pub fn assess_unmanaged_cluster(
     machines
         .iter()
         .for_each(|machine| other_software::check_other_software(draft, machine, remarks));
+
     let device = draft.resource.device.as_deref().unwrap_or_default();
     for machine in &masters {
         find_boot_and_cron_conflicts(machine, device, &draft.mount_point).into_iter().for_each(
@@ -94,6 +98,7 @@ pub fn assess_unmanaged_cluster(
             },
         );
     }
+
     check_failover_scripts(draft, &masters, remarks);
     check_metalogger_and_exports(draft, machines, remarks);
     check_readable_secrets(machines, remarks);
@@ -124,6 +129,7 @@ fn check_vip_on_active_master(
     if holders == [serving.name()] {
         return;
     }
+
     let (message, fix) = match holders.as_slice() {
         [] => (
             format!("no master has the virtual IP {vip}"),
@@ -179,6 +185,7 @@ fn check_daemon_startup(machines: &[UnmanagedMachine], remarks: &mut AdoptionRem
             "its chunks will be missing after a reboot",
         ),
     ];
+
     for machine in machines {
         for (name, unit, consequence) in daemons {
             let Some(daemon) = machine.daemon(name) else { continue };
@@ -197,6 +204,7 @@ fn check_daemon_startup(machines: &[UnmanagedMachine], remarks: &mut AdoptionRem
                 );
             }
         }
+
         if machine.units.get(moosefs_layout::MASTER_UNIT).is_enabled() {
             let consequence = "after a reboot it may start while the other master is active, or \
                                without the volume";
@@ -265,6 +273,7 @@ pub fn find_boot_and_cron_conflicts(
                    restart keepalived";
         add(format!("keepalived reads {conf}"), fix);
     }
+
     let startup_dirs = ["/etc/rc", "/etc/cron", "/var/spool/cron/"];
     let files = || machine.files.iter().map(|(path, _)| path);
     for path in files().filter(|path| startup_dirs.iter().any(|at| path.starts_with(at))) {
@@ -289,6 +298,7 @@ pub fn find_boot_and_cron_conflicts(
             }
         }
     }
+
     let at_boot = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let &[source, target, _, options, ..] = fields.as_slice() else { return false };
@@ -322,6 +332,7 @@ fn check_failover_scripts(
             );
             continue;
         };
+
         if !machine.units.get("keepalived.service").is_active() {
             remarks.add_for_machine(
                 RemarkSeverity::Risk,
@@ -330,12 +341,14 @@ fn check_failover_scripts(
                 "this node never takes over",
             );
         }
+
         for program in &vrrp.programs {
             let text = machine.file_text(program);
             let lines = || text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
             if lines().any(|line| line.contains("drbdadm primary")) {
                 promotes.push(machine.name());
             }
+
             let script_mount_point = lines()
                 .find_map(|line| line.strip_prefix("drbd_mountpoint="))
                 .map(|path| path.trim_matches(['"', '\'']));
@@ -351,6 +364,7 @@ fn check_failover_scripts(
                     "the script cannot release or take over the volume",
                 );
             }
+
             if lines().any(|line| {
                 line.split_whitespace().eq(["mfsmaster", "start"])
                     || line.ends_with("/mfsmaster start")
@@ -366,6 +380,7 @@ fn check_failover_scripts(
             }
         }
     }
+
     if let [one] = promotes.as_slice() {
         remarks.add_for_cluster(
             RemarkSeverity::Risk,
@@ -373,6 +388,7 @@ fn check_failover_scripts(
             "failover works only once",
         );
     }
+
     let fences = |m: &&UnmanagedMachine| {
         m.concat_files(|path| path.starts_with("/etc/drbd"))
             .lines()
@@ -401,6 +417,7 @@ fn check_metalogger_and_exports(
                            damaged, all files are lost";
         remarks.add_for_cluster(RemarkSeverity::Risk, "no metalogger runs", consequence);
     }
+
     let exports = machines
         .iter()
         .filter(|m| has_role(draft, m, NodeRole::Master))

@@ -284,10 +284,12 @@ pub fn choose_target_version(
         return choose_target_version(cluster, UpgradePart::Masters, releases, to)
             .map(|version| release::upstream_version(&version).to_owned());
     }
+
     let mut versions: Vec<&str> =
         nodes.iter().flat_map(|(_, r)| available_versions(r, part)).collect();
     versions.sort_by(|l, r| release::compare_versions(l, r));
     versions.dedup();
+
     // The only host that uses this form of the version may be offline at the moment.
     let other_spelling =
         |version: &str, to: &str| !versions.contains(&to) && release::is_same_release(version, to);
@@ -301,9 +303,11 @@ pub fn choose_target_version(
         }
         None => release_line_of(version) == Some(cluster.moosefs.version),
     };
+
     // Prefer the highest version that every host can get. Otherwise take the highest of all, which
     // the preflight check then refuses host by host.
     let fitting: Vec<&str> = versions.iter().copied().filter(|v| fits(v)).collect();
+
     // A host without any package lists only knows its installed version, which would look like the
     // newest.
     let repository_error = nodes.iter().find_map(|(node, r)| {
@@ -313,6 +317,7 @@ pub fn choose_target_version(
     if let Some(reason) = repository_error.filter(|_| to.is_none() || fitting.is_empty()) {
         return Err(reason);
     }
+
     let earlier_targets = UpgradePart::ALL
         .into_iter()
         .filter(|p| *p < part)
@@ -362,6 +367,7 @@ pub fn nodes_without_newest_release<'a>(
                 .push((node.name.as_str(), available_versions(node_releases, part).collect()));
         }
     }
+
     let fits = |version: &&str| release_line_of(version) == Some(cluster.moosefs.version);
     let newest = versions_by_node
         .iter()
@@ -447,10 +453,12 @@ mod tests {
                     node_releases(&["moosefs-client"], "3.0.117-1", &["mfsmount"])
                 };
                 all.insert(node.name.clone(), Ok(of));
+
                 let system = &mut world.facts_mut(&node.name).system;
                 system.free_root = 1 << 30;
                 system.free_var = 1 << 30;
             }
+
             Self {
                 world,
                 report: testing::healthy_report(),
@@ -497,11 +505,13 @@ mod tests {
                 accept_single_copy: self.accept,
                 interrupted_chunkserver: self.interrupted_chunkserver,
             };
+
             let all = run_upgrade_checks(&context);
             assert!(
                 all.iter().all(|a| a.passed == a.fix.is_empty()),
                 "a closed gate says what to do, an open one nothing"
             );
+
             let failed: Vec<&CheckResult> = all.iter().filter(|a| !a.passed).collect();
             (
                 failed.iter().map(|a| a.name.as_str()).collect(),
@@ -584,6 +594,7 @@ mod tests {
                 master_report.chunkservers[0].removal_chunks = 9;
             }),
         ];
+
         for (name, words, inject_fault) in cases {
             let mut fixture = UpgradeFixture::healthy();
             inject_fault(&mut fixture);
@@ -616,17 +627,20 @@ mod tests {
                 offered.insert("3.0.119-1".to_owned());
             }
         }
+
         fixture.version = "3.0.119-1".to_owned();
         let (failed, messages) = fixture.failed_checks(UpgradePart::Chunkservers);
         assert!(
             failed == ["order"] && messages.contains("`mfsctl upgrade chunkservers --to 3.0.118`"),
             "{messages}"
         );
+
         fixture.set_installed("node3", "chunkserver", "3.0.119-1");
         assert!(
             !fixture.failed_checks(UpgradePart::Chunkservers).1.contains("--to 3.0.11"),
             "one would have to go back"
         );
+
         fixture.set_installed("node3", "chunkserver", "3.0.117-1");
         fixture.set_installed("node2", "metalogger", "3.0.117-1");
         assert!(
@@ -648,6 +662,7 @@ mod tests {
             fixture.failed_checks(UpgradePart::Chunkservers).0,
             ["chunkservers-connected", "no-maintenance", "chunks-safe", "no-removal"]
         );
+
         fixture.interrupted_chunkserver = Some("node3");
         assert_eq!(fixture.failed_checks(UpgradePart::Chunkservers).0, Vec::<&str>::new());
         // No other chunkserver may be disconnected.
@@ -712,12 +727,14 @@ mod tests {
         for releases in fixture.releases.values_mut().flatten() {
             releases.installed.values_mut().for_each(|version| *version = "4.57.5-1".to_owned());
         }
+
         let cluster = fixture.world.cluster.clone();
         fixture.set_installed("node3", "client", "3.0.117-1");
         assert_eq!(
             nodes_not_on_line(&cluster, &fixture.releases, VersionLine::V4),
             Vec::<&str>::new()
         );
+
         fixture.set_installed("node4", "chunkserver", "3.0.117-1");
         fixture.make_unreachable("node6");
         assert_eq!(
@@ -736,6 +753,7 @@ mod tests {
         assert_eq!(to(&fixture, None).unwrap(), "3.0.118-1");
         assert_eq!(to(&fixture, Some("3.0.117")).unwrap(), "3.0.117-1");
         assert!(to(&fixture, Some("3.0.119")).unwrap_err().contains("3.0.119 is not offered"));
+
         fixture.releases_mut("node4").offers.clear();
         assert_eq!(to(&fixture, None).unwrap(), "3.0.117-1");
         assert_eq!(to(&fixture, Some("3.0.118")).unwrap(), "3.0.118-1");
@@ -743,6 +761,7 @@ mod tests {
             .releases_mut("node4")
             .repository_errors
             .push("Cannot find a valid baseurl for repo: base/7/x86_64".to_owned());
+
         let error = to(&fixture, None).unwrap_err();
         assert_eq!(
             error,
@@ -764,10 +783,12 @@ mod tests {
             fixture.set_all_installed(node, "3.0.117-1");
             fixture.releases_mut(node).offers.clear();
         }
+
         assert_eq!(
             (of(&fixture, None), of(&fixture, Some("3"))),
             ("3.0.117-1".to_owned(), "3.0.117-1".to_owned())
         );
+
         fixture.set_installed("node3", "chunkserver", "3.0.118-1");
         assert_eq!(
             of(&fixture, None),
@@ -785,6 +806,7 @@ mod tests {
             nodes_without_newest_release(&cluster, UpgradePart::Clients, &fixture.releases),
             None
         );
+
         fixture.releases_mut("node2").offers.clear();
         fixture.releases_mut("node4").offers.clear();
         assert_eq!(
@@ -813,6 +835,7 @@ mod tests {
                 .unwrap();
         assert_eq!(fixture.version, "3.0.118-1.rhsystemd");
         assert_eq!(fixture.failed_checks(UpgradePart::Chunkservers), (Vec::new(), String::new()));
+
         let left = |fixture: &mut UpgradeFixture, node: &str| {
             let version = fixture.version.clone();
             packages_to_install(
@@ -822,6 +845,7 @@ mod tests {
                 &version,
             )
         };
+
         assert_eq!(left(&mut fixture, "node4"), std::slice::from_ref(&package));
         fixture.releases_mut("node3").installed.insert(package.clone(), "3.0.118-1".to_owned());
         assert_eq!(
@@ -829,6 +853,7 @@ mod tests {
             ["moosefs-common"],
             "its own name of that release counts"
         );
+
         fixture.releases.insert("node4".into(), Err("it restarts".into()));
         assert_eq!(
             choose_target_version(
@@ -879,6 +904,7 @@ mod tests {
                 accept_single_copy: false,
                 interrupted_chunkserver: None,
             };
+
             let answers = run_upgrade_checks(&context);
             assert_eq!(
                 answers.iter().any(|answer| answer.fix.contains("MooseFS 3 cannot read")),

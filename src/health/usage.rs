@@ -216,6 +216,7 @@ pub fn compute_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample)
                 .filter(|_| flushes.flushes >= MIN_FLUSHES_FOR_AVERAGE),
         }
     });
+
     ClusterUsage {
         master,
         clients,
@@ -300,6 +301,7 @@ fn compute_client_usage(
     else {
         return Vec::new();
     };
+
     let seconds = (later - earlier).max(0.1);
     let earlier_counters: BTreeMap<u32, _> = earlier_activity
         .sessions
@@ -329,6 +331,7 @@ fn compute_client_usage(
                 elapsed_seconds(b, n)?,
             ))
         });
+
         let rate = |count: fn(&MountLoad) -> Option<u64>| {
             let (before, now, seconds) = mount?;
             Some(count(now)?.checked_sub(count(before)?)? as f64 / seconds)
@@ -344,6 +347,7 @@ fn compute_client_usage(
                     / available_cpu_seconds(loads.0, loads.1),
             )
         };
+
         let operations_per_second = sum_rates(operations.values());
         let work =
             operations_per_second + rate(|m| m.from_master).unwrap_or(0.0) / BYTES_PER_OPERATION;
@@ -364,6 +368,7 @@ fn compute_client_usage(
         };
         all.push((work, usage));
     }
+
     let sum: f64 = all.iter().map(|(work, _)| work).sum();
     all.sort_by(|(a, _), (b, _)| b.total_cmp(a));
     let share = |(work, usage)| ClientUsage {
@@ -409,6 +414,7 @@ fn compute_disk_usage(all: &BTreeMap<String, Vec<ChunkserverDisk>>) -> Vec<DiskU
         ("write", |d| d.last_minute_io.write),
         ("fsync", |d| d.last_minute_io.fsync),
     ];
+
     let milliseconds = |timed: LatencyStats| {
         timed
             .average_micros()
@@ -417,6 +423,7 @@ fn compute_disk_usage(all: &BTreeMap<String, Vec<ChunkserverDisk>>) -> Vec<DiskU
     };
     let every: Vec<(&String, &ChunkserverDisk)> =
         all.iter().flat_map(|(node, disks)| disks.iter().map(move |disk| (node, disk))).collect();
+
     // Sort the times of each kind once for all disks.
     let sorted = KINDS.map(|(_, timed)| {
         let mut times: Vec<f64> =
@@ -440,11 +447,13 @@ fn compute_disk_usage(all: &BTreeMap<String, Vec<ChunkserverDisk>>) -> Vec<DiskU
                 others_milliseconds: others,
             })
         });
+
         // Compare by the time that programs lose instead of the factor, because a cache answers in
         // microseconds.
         let lost = |slower: &DiskSlowdown| slower.milliseconds - slower.others_milliseconds;
         compared.max_by(|a, b| lost(a).total_cmp(&lost(b))).filter(|slower| slower.factor > 1.0)
     };
+
     let row = |(node, disk): &(&String, &ChunkserverDisk)| DiskUsage {
         node: (*node).clone(),
         path: disk.path.trim_end_matches('/').to_owned(),
@@ -511,6 +520,7 @@ pub fn busiest_programs(rows: &[OperationRate]) -> Vec<ProgramUsage> {
         program.operations_per_second += row.operations;
         program.bytes_per_second += row.bytes;
     }
+
     let mut programs: Vec<ProgramUsage> = programs.into_values().collect();
     let weight =
         |program: &ProgramUsage| program.operations_per_second + program.bytes_per_second / 65536.0;
@@ -571,6 +581,7 @@ mod tests {
             for node in reference_cluster().nodes {
                 sample.loads.insert(node.name.clone(), counters(1000.0 + at));
             }
+
             let session = |last: u8, lookups: u32, deletions: u32| {
                 let mut this_hour = vec![0; 16];
                 this_hour[3] = lookups;
@@ -580,6 +591,7 @@ mod tests {
                     OperationCounters { this_hour, last_hour: vec![0; 16] },
                 )
             };
+
             let now = at > 0.0;
             let sessions = vec![
                 session(1, if now { 9000 } else { 1000 }, 0),
@@ -591,6 +603,7 @@ mod tests {
                 copied: Some(3),
                 deleted: None,
             };
+
             sample.master = Some((at, activity));
             sample.drbd.insert(
                 "node1".to_owned(),
@@ -598,6 +611,7 @@ mod tests {
                     "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----",
                 ),
             );
+
             let mfsmaster = ("mfsmaster".to_owned(), if now { 57.0 } else { 50.0 });
             sample.loads.get_mut("node1").unwrap().processes.insert(42, mfsmaster);
             for (node, bytes) in [("node6", 0), ("node7", if now { 50_000_000 } else { 0 })] {
@@ -611,6 +625,7 @@ mod tests {
                 load.processes.insert(7, ("mfsmount".to_owned(), if now { 9.0 } else { 4.0 }));
                 load.mounts.insert("/mnt/mfs".to_owned(), mount);
             }
+
             for node in ["node3", "node4", "node5"] {
                 let fsync = |millis: u64| LatencyStats {
                     count: 20,
@@ -644,6 +659,7 @@ mod tests {
             (master.node.as_deref(), master.processor_percent.round(), master.copied_last_minute),
             (Some("node1"), 70.0, Some(3))
         );
+
         let [first, second] = &usage.clients[..] else { panic!("{:?}", usage.clients) };
         assert_eq!(
             (first.client.as_str(), first.operations_per_second, first.master_work_percent.round()),
@@ -721,6 +737,7 @@ mod tests {
         ]
         .into();
         now.loads.get_mut("node5").unwrap().uptime = 3.0;
+
         let usage = compute_usage(&reference_cluster(), &before, &now);
         let node = usage.nodes.iter().find(|node| node.node == "node3").unwrap();
         assert_eq!((node.busy_percent.round(), node.swapped_pages_per_second), (90.0, 500.0));

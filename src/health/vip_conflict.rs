@@ -43,6 +43,7 @@ impl VipUsage {
                 reasons.join("; ")
             });
         }
+
         let union = |field: fn(&ArpProbeResult) -> &BTreeSet<String>| -> BTreeSet<String> {
             results.iter().flat_map(|result| field(result)).cloned().collect()
         };
@@ -53,6 +54,7 @@ impl VipUsage {
             // addresses that answer for its IP address.
             ours.extend(peer_owners.iter().cloned());
         }
+
         let owners = &union(|result| &result.vip_owners) - &ours;
         if owners.is_empty() {
             Self::NoConflict

@@ -112,6 +112,7 @@ pub fn find_confusables(text: &str) -> Vec<ConfusableChar> {
             }
             before = Some(c);
         }
+
         if let Some((column, (description, fix))) = first {
             confusables.push(ConfusableChar {
                 line: line + 1,
@@ -165,6 +166,7 @@ mod tests {
                 "6:3 a tab"
             ]
         );
+
         // Characters that are left by copying from documents and by crashes.
         for (text, name) in [
             ("a: 1\n\u{c}b: 2", "an invisible character (U+000C)"),

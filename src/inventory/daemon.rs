@@ -193,6 +193,7 @@ impl MooseFsDaemon {
                 format!("remove the setting: {instead}"),
             );
         }
+
         if rule::validate_setting_value(value).is_err() || value.chars().any(char::is_control) {
             return fault(
                 format!(
@@ -204,6 +205,7 @@ impl MooseFsDaemon {
                     .to_owned(),
             );
         }
+
         // The whole value is taken as one host name or one port (`tcpresolve` in
         // mfscommon/sockets.c).
         if self == Self::Master && key.contains("_LISTEN_") && value.contains([',', ';', ' ']) {
@@ -213,9 +215,11 @@ impl MooseFsDaemon {
                 fix.to_owned(),
             );
         }
+
         if self.known_keys(version).any(|known| known == key) {
             return Ok(());
         }
+
         // Settings have long names: `closest_match` allows three edits, but METADATA_SAVE_FREQUENCY
         // needs five.
         let upper = key.to_ascii_uppercase();
@@ -226,6 +230,7 @@ impl MooseFsDaemon {
         if version != VersionLine::V3 && near.is_none() {
             return Ok(());
         }
+
         let fix = match near {
             Some(known) => format!("did you mean {known}?"),
             None => format!("remove it; the keys are listed in `man {program}.cfg`"),
@@ -267,12 +272,14 @@ mod tests {
                 .is_ok()
         );
         assert!(MooseFsDaemon::Chunkserver.check_setting(VersionLine::V4, "LABEL", "A").is_err());
+
         for version in [VersionLine::V2, VersionLine::V4] {
             let fault = MooseFsDaemon::Master
                 .check_setting(version, "METADATA_SAVE_FREQUENCY", "1")
                 .unwrap_err();
             assert_eq!(fault.fix, "did you mean METADATA_SAVE_FREQ?");
         }
+
         // MooseFS spells it with one L up to 4.58.1.
         for key in ["DEFAULT_EC_DATA_PARTS", "JOBS_TIMER_MILISECONDS", "JOBS_TIMER_MILLISECONDS"] {
             assert!(
@@ -280,6 +287,7 @@ mod tests {
                 "{key}"
             );
         }
+
         assert!(
             MooseFsDaemon::Master
                 .check_setting(VersionLine::V3, "DEFAULT_EC_DATA_PARTS", "8")
@@ -304,6 +312,7 @@ mod tests {
                 .map(|version| starts(version, "CHUNKS_WRITE_REP_LIMIT", value));
             assert_eq!(both, [three, four], "{value}");
         }
+
         for (value, does) in [("1", true), ("10", true), ("0", false), ("none", false)] {
             assert_eq!(starts(VersionLine::V3, "CHUNKS_SOFT_DEL_LIMIT", value), does, "{value}");
         }
@@ -321,6 +330,7 @@ mod tests {
                 .is_err()
         );
         assert!(MooseFsDaemon::Master.check_setting(VersionLine::V3, "ATIME_MODE", "2 ").is_err());
+
         let list = |key: &str, value: &str| {
             MooseFsDaemon::Master
                 .check_setting(VersionLine::V4, key, value)

@@ -87,6 +87,7 @@ impl InventoryDocument {
         shared.ssh = f
             .key("ssh", "SSH settings for all nodes; unset keys fall back to ~/.ssh/config")
             .section("ssh", NodeSshConfig::read);
+
         let mount_point;
         let preferred;
         (shared.storage, mount_point, preferred) =
@@ -107,6 +108,7 @@ impl InventoryDocument {
                     .located_text(|_| Ok(()));
                 (storage, mount_point, preferred)
             });
+
         let drbd = f
             .required_key("drbd", "DRBD resource that replicates the metadata volume")
             .section("drbd", DrbdConfig::read);
@@ -114,6 +116,7 @@ impl InventoryDocument {
         (moosefs, shared.metalogger, shared.chunkserver) = f
             .required_key("moosefs", "version, secrets and daemon settings of MooseFS")
             .section("moosefs", RawMooseFsConfig::read);
+
         let keepalived = f
             .key("keepalived", "VRRP between the masters")
             .section("keepalived", KeepalivedConfig::read);
@@ -133,6 +136,7 @@ impl InventoryDocument {
             )
             .warn_if_empty("every machine may mount everything")
             .list(("export", None), "an export", ExportRule::read);
+
         let topology = f.key("topology", "lines of mfstopology.cfg").list(
             ("topology", None),
             "a topology line",
@@ -150,6 +154,7 @@ impl InventoryDocument {
                         "additional settings of mfschunkserver.cfg on every chunkserver",
                     )
                     .daemon_settings(MooseFsDaemon::Chunkserver);
+
                 shared.chunkserver.extend(settings);
                 f.key(
                     "sync_writes",
@@ -159,6 +164,7 @@ impl InventoryDocument {
                 .read_with(yes_or_no_shape(), read_yes_or_no)
             },
         );
+
         shared.mounts =
             f.key("clients", "settings shared by all clients").section("clients", |f| {
                 f.key(
@@ -167,6 +173,7 @@ impl InventoryDocument {
                 )
                 .mounts()
             });
+
         let tenants = f
             .key("tenants", "tenants, each with its own directory, export and mounts")
             .list(("tenant", None), "a tenant", RawTenant::read);

@@ -29,6 +29,7 @@ pub fn add_tenant(text: &str, item: &[String]) -> Result<String, TenantEditError
     if let Some(last) = lines.last_mut().filter(|l| !l.ends_with('\n')) {
         last.push('\n');
     }
+
     let block = find_tenants_block(&lines)?.unwrap_or_else(|| {
         lines.extend(["\n".to_owned(), format!("{TENANTS_KEY}\n")]);
         TenantsBlock { key: lines.len() - 1, items: Vec::new(), indent: 2 }
@@ -36,6 +37,7 @@ pub fn add_tenant(text: &str, item: &[String]) -> Result<String, TenantEditError
     if block.items.is_empty() {
         lines[block.key] = lines[block.key].replacen(" []", "", 1);
     }
+
     let at = block.items.last().map_or(block.key + 1, |item| item.end);
     let indent = " ".repeat(block.indent);
     let new = item
@@ -79,6 +81,7 @@ fn find_tenants_block(lines: &[String]) -> Result<Option<TenantsBlock>, TenantEd
     if !(rest.is_empty() || rest.starts_with('#') || empty) {
         return Err(TenantEditError);
     }
+
     let is_blank_or_comment =
         |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
     let depth = |line: &str| line.len() - line.trim_start_matches(' ').len();

@@ -41,6 +41,7 @@ pub fn decode_text(bytes: Vec<u8>) -> Result<String, DecodeError> {
         }
         Ok(text)
     };
+
     match bytes.as_slice() {
         [0xff, 0xfe, ..] => return decode_utf16(true, 2),
         [0xfe, 0xff, ..] => return decode_utf16(false, 2),
@@ -50,12 +51,14 @@ pub fn decode_text(bytes: Vec<u8>) -> Result<String, DecodeError> {
         [0, a, 0, b, ..] if *a != 0 && *b != 0 => return decode_utf16(false, 0),
         _ => {}
     }
+
     let text = String::from_utf8(bytes).map_err(|error| {
         let end = error.utf8_error().valid_up_to();
         let bytes = error.as_bytes();
         decode_error_after(&String::from_utf8_lossy(&bytes[..end]), guess_legacy_encoding(bytes))
     })?;
     let text = text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text);
+
     // Some programs on macOS end lines with a carriage return only.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }

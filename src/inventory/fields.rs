@@ -64,6 +64,7 @@ pub fn read_mapping<'a, T>(
         reader.error(at, format!("{label} uses the syntax of {file}"), format!("write {mapping}"));
         return self::read_mapping(reader, (name, shorthand_key), label, Err(at), read_fields);
     }
+
     let mut entries: &[_] = &[];
     let mut shorthand = None;
     let is_mapping = match tree.map(|tree| (tree, &tree.kind)) {
@@ -78,6 +79,7 @@ pub fn read_mapping<'a, T>(
         Ok((tree, _)) => tree.is_null(),
         Err(_) => false,
     };
+
     // Diagnostics about a mapping that was never written would be misleading, so they are
     // discarded.
     let saved_diagnostics = (!is_mapping).then(|| std::mem::take(reader.diagnostics));
@@ -92,6 +94,7 @@ pub fn read_mapping<'a, T>(
         shorthand,
         section,
     };
+
     let value = read_fields(&mut fields);
     if let Some(saved_diagnostics) = saved_diagnostics {
         *fields.reader.diagnostics = saved_diagnostics;
@@ -180,15 +183,18 @@ impl<'r, 'a> FieldReader<'r, 'a> {
         let label = &self.label;
         let mut above = None;
         let mut misspelled = Vec::new();
+
         // As in Compose files, `x-…` keys are ignored, so that they can hold anchors.
         for (key, value) in self.entries.iter().filter(|(key, _)| !key.value.starts_with("x-")) {
             if !section.is_unknown_key(&key.value) {
                 above = value.is_null().then_some(key.value.as_str());
                 continue;
             }
+
             misspelled.extend(
                 section.closest_key(&key.value).or_else(|| section.leading_key(&key.value)),
             );
+
             // A mistake such as `{auth: a, b}` turns the tail of a secret into a key, so only text
             // that looks like a key is shown.
             let looks_like_key = key.value.len() <= 40
@@ -202,6 +208,7 @@ impl<'r, 'a> FieldReader<'r, 'a> {
                 unknown_key_hint(section, self.reader.keys, above, &key.value, value.is_null());
             self.reader.error(key.at, format!("{shown} in {label}"), hint);
         }
+
         for field in section.fields.iter().filter(|f| f.required) {
             // A misspelled key has already been reported.
             if self.get(field.key).is_none() && !misspelled.contains(&field.key) {
@@ -474,6 +481,7 @@ impl<'a> KeyReader<'_, '_, 'a> {
                 .0,
             );
         }
+
         let none = Located::new(String::new(), fields.at);
         let (_, section) =
             self::read_mapping(fields.reader, (name, None), String::new(), Err(fields.at), |f| {
@@ -512,6 +520,7 @@ fn unknown_key_hint(
     {
         return format!("indent this line under `{previous_key}:`");
     }
+
     let guess = near.map(|near| format!("did you mean {near:?}?"));
     let parents: Vec<String> =
         section.subsections_with_key(key).iter().map(|home| format!("`{home}:`")).collect();

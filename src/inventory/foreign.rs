@@ -60,6 +60,7 @@ pub fn recognise_foreign_file(text: &str) -> Option<ForeignFile> {
             content: ForeignContent::Ansible(inventory),
         });
     }
+
     let has_key = |key: &&str| {
         text.lines().any(|line| {
             line.trim_start_matches(['-', ' ', '{', '"'])
@@ -70,6 +71,7 @@ pub fn recognise_foreign_file(text: &str) -> Option<ForeignFile> {
     let has_sections = list::content_lines(text).any(|(line, _)| {
         line.starts_with('[') && line.trim_end().ends_with(']') && !line.contains(' ')
     }) && text.contains(ansible::VARIABLE_PREFIX);
+
     // `name` is a key of many files.
     if text.trim().is_empty()
         || (!has_sections && top.keys().iter().filter(|key| **key != "name").any(&has_key))
@@ -121,6 +123,7 @@ fn read_lines(text: &str) -> ForeignContent {
             return list.map_or_else(ForeignContent::Invalid, ForeignContent::List);
         }
     }
+
     let inventory = ansible::parse_ini(text);
     match inventory.error.clone() {
         error if inventory.has_hosts() && (has_ini_syntax || error.is_none()) => {

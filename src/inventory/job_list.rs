@@ -24,6 +24,7 @@ impl Cluster {
                     JobTask::Backup(BackupTask { directory: directory(), keep: backup.keep }),
                 );
             }
+
             if let Some(schedule) = backup.test_restore {
                 runners().for_each(|runner| {
                     add("backup-check", schedule, runner, JobTask::BackupCheck(directory()))
@@ -36,6 +37,7 @@ impl Cluster {
                 );
             }
         }
+
         if let Some(verify) = self.jobs.as_ref().and_then(|jobs| jobs.verify.as_ref()) {
             let [rate, resync_rate] = [&verify.rate, &self.drbd.resync_rate]
                 .map(|rate| parse_drbd_rate(rate).unwrap_or_default());
@@ -46,6 +48,7 @@ impl Cluster {
                 JobTask::Verify { rate, resync_rate },
             );
         }
+
         for snapshot in self.jobs.iter().flat_map(|jobs| &jobs.snapshots) {
             // A path may have characters that the name of a unit cannot have.
             let name = format!("snapshot-{:.8}", sha256_hex(snapshot.path.as_bytes()));
@@ -56,6 +59,7 @@ impl Cluster {
                 JobTask::Snapshot { path: snapshot.path.clone(), keep: snapshot.keep },
             );
         }
+
         if self.notify.heartbeat.is_some() {
             add("heartbeat", Schedule::EVERY_MINUTE, JobRunner::ActiveMaster, JobTask::Heartbeat);
         }

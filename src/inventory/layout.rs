@@ -51,6 +51,7 @@ pub fn secret_files(cluster: &Cluster, node: &Node) -> Vec<String> {
             files.push(KEEPALIVED_CONF.to_owned());
         }
     }
+
     if node.has_role(NodeRole::Chunkserver) {
         files.push(CHUNKSERVER_CFG.to_owned());
     }
@@ -60,6 +61,7 @@ pub fn secret_files(cluster: &Cluster, node: &Node) -> Vec<String> {
     if cluster.runs_jobs(node) {
         files.push(scheduler::CONFIG_FILE.to_owned());
     }
+
     files.extend(node.mounts.iter().map(mount_options_path));
     files
 }
@@ -132,6 +134,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         add(&alerts::FILES);
         add(&[maintenance::SCRIPT, maintenance::SERVICE_UNIT_FILE, maintenance::TIMER_UNIT_FILE]);
     }
+
     if node.has_role(NodeRole::Metalogger) {
         add(&[METALOGGER_CFG, METALOGGER_DROP_IN, metalogger_dir(node), RESTORE_IN_PROGRESS_FILE]);
     }
@@ -145,6 +148,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
             DATA_DIR,
         ]);
     }
+
     if node.has_role(NodeRole::Client) || !node.mounts.is_empty() {
         add(&[FSTAB]);
     }

@@ -51,6 +51,7 @@ pub fn merge_nodes(doc: &InventoryDocument) -> Vec<MergedNode<'_>> {
             inherited.entry(name).or_default().mounts.push(&tenant.mount);
         }
     }
+
     doc.nodes
         .iter()
         .map(|written| {
@@ -94,6 +95,7 @@ fn merge_node<'d>(
             )),
             None => {}
         }
+
         mounts.extend(inherited.mounts.into_iter().cloned());
         // A tenant's mount has no key for the port, and with MATOCL_LISTEN_PORT set nothing listens
         // on the default port.
@@ -108,6 +110,7 @@ fn merge_node<'d>(
                 .for_each(|m| m.value.port = port);
         }
     }
+
     let disks = if roles.contains(&NodeRole::Chunkserver) {
         layer.disks.clone().unwrap_or_default()
     } else {

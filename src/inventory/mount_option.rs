@@ -102,6 +102,7 @@ pub fn check_mount_option(option: &str, form: MountForm) -> Result<(), InputProb
             "remove the option; noatime can be set",
         );
     }
+
     if form == MountForm::Nfs && option_properties(name).contains(&RejectedInNfsForm) {
         return fault(
             format!("the nfs form does not support the option {name}"),

@@ -25,6 +25,7 @@ pub fn convert_native_line(section: &str, line: &str) -> Option<(&'static str, S
             .collect();
         format!("{{{}}}", keys.join(", "))
     };
+
     Some(match (section, words.as_slice()) {
         ("chunk-disk", [path, limit @ ..])
             if limit.len() <= 1

@@ -306,6 +306,7 @@ impl<'a> ValueReader<'a> {
             "write 20GiB, 500MiB or 100G",
             known,
         )?;
+
         if bytes.is_some() {
             self.warn_if_unitless(&Located::new(text, tree.at), label);
         } else {
@@ -376,6 +377,7 @@ impl<'a> ValueReader<'a> {
             );
             return None;
         };
+
         let source = match tree.tag.as_deref() {
             None if tree.is_null() => {
                 self.error(tree.at, format!("{label} is empty"), "give it a value");
@@ -398,6 +400,7 @@ impl<'a> ValueReader<'a> {
                         "set the value in the template: this placeholder is easy to guess",
                     );
                 }
+
                 // The name of the file would become the secret, and anybody could guess it.
                 if self
                     .environment
@@ -407,6 +410,7 @@ impl<'a> ValueReader<'a> {
                     let message = format!("{label} is the name of a file, but is used literally");
                     self.diagnostics.warn(tree.at, message, "`!file PATH` reads the file");
                 }
+
                 self.warn_if_cut_by_comment(tree, label);
                 self.plain_secrets.push(tree.at);
                 SecretSource::Plain
@@ -425,6 +429,7 @@ impl<'a> ValueReader<'a> {
                 return None;
             }
         };
+
         let at_home = text
             .strip_prefix("~/")
             .filter(|_| source == SecretSource::File)
@@ -437,6 +442,7 @@ impl<'a> ValueReader<'a> {
             // This placeholder is short enough for every rule about length.
             None => Ok("unread".to_owned()),
         };
+
         match read {
             Ok(text) if text.is_empty() => {
                 self.error(tree.at, format!("{label} is empty"), "give it a value");
@@ -544,6 +550,7 @@ impl<'a> ValueReader<'a> {
             YamlValue::List(_) => "a list".to_owned(),
             YamlValue::Map(_) => "a mapping".to_owned(),
         };
+
         let is_misplaced_tag = tree.tag.is_some() && !matches!(expected, ExpectedValue::Secret(_));
         let hint = if is_misplaced_tag {
             "write the value itself: only secrets can be read from elsewhere"

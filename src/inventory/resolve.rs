@@ -22,6 +22,7 @@ pub fn resolve_cluster(
     if !diagnostics.is_error_free() {
         return None;
     }
+
     let masters: Vec<usize> =
         (0..merged.len()).filter(|at| merged[*at].has_role(NodeRole::Master)).collect();
     let priorities = merge::effective_priorities(doc, &merged);
@@ -29,6 +30,7 @@ pub fn resolve_cluster(
     if let Some(backup) = jobs.as_mut().and_then(|jobs| jobs.backup.as_mut()) {
         backup.nodes = merge::effective_backup_nodes(doc, &merged);
     }
+
     Some(Cluster {
         name: doc.name.clone(),
         nodes: merged

@@ -508,6 +508,7 @@ mod tests {
         ] {
             assert!(validate_host_name(bad).is_err(), "{bad}");
         }
+
         assert!(
             validate_node_name("cs_3").is_ok()
                 && validate_node_name("_cs").is_err()
@@ -569,6 +570,7 @@ mod tests {
         ] {
             assert!(validate_path(bad).is_err(), "{bad}");
         }
+
         assert!(
             validate_mount_path("/mnt").is_err()
                 && validate_mount_path("/etc/x").is_err()
@@ -600,6 +602,7 @@ mod tests {
             Some((ip("10.0.0.1"), ip("10.0.0.9")))
         );
         assert_eq!(parse_network_range("0.0.0.0/0"), Some((0, u32::MAX)));
+
         for bad in [
             "",
             "10.0.0",

@@ -38,6 +38,7 @@ pub fn select_nodes<'c>(
             let hit =
                 |node: &Node| node.name == name || (!is_node && matches_role_or_glob(node, name));
             let mut hits: Vec<bool> = cluster.nodes.iter().map(hit).collect();
+
             // A node or a role takes precedence over a group of the same name.
             if let Some(group) = cluster.groups.get(name).filter(|_| !hits.contains(&true)) {
                 let members: HashSet<&String> = group.iter().collect();
@@ -46,6 +47,7 @@ pub fn select_nodes<'c>(
             if !hits.contains(&true) {
                 return Err(unknown_term_problem(cluster, name));
             }
+
             selected
                 .iter_mut()
                 .zip(hits)
@@ -53,6 +55,7 @@ pub fn select_nodes<'c>(
                 .for_each(|(slot, _)| *slot = adds);
         }
     }
+
     let nodes: Vec<&Node> = cluster
         .nodes
         .iter()
@@ -87,6 +90,7 @@ fn unknown_term_problem(cluster: &Cluster, term: &str) -> InputProblem {
     let groups: Vec<&str> = cluster.groups.keys().map(String::as_str).collect();
     let all: Vec<&str> = names.iter().chain(&roles).chain(&groups).copied().collect();
     let mut exists = format!("nodes: {}; roles: {}", format_word_list(&names), roles.join(", "));
+
     if !groups.is_empty() {
         exists.push_str(&format!("; groups: {}", format_word_list(&groups)));
     }

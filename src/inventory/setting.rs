@@ -86,6 +86,7 @@ fn parse_integer_setting(version: VersionLine, key: &str, value: &str) -> Option
     {
         return parse_period(value, *unit);
     }
+
     // As in strtoul, a prefix selects the base and the first non-digit ends the number.
     let value = value.trim_start().trim_start_matches('+');
     let (digits, base) = match value.as_bytes() {
@@ -116,6 +117,7 @@ fn parse_period(value: &str, unit: u64) -> Option<u64> {
         let number = text[..text.len() - 1].parse::<f64>().ok()?;
         return Some((number * *seconds as f64 / unit as f64).round() as u64);
     }
+
     let mut rest = text.as_str();
     let mut total = 0_u64;
     let mut above = u64::MAX;
@@ -146,12 +148,14 @@ pub fn detect_misread_value(
         return (!is_size)
             .then(|| ("256MiB".to_owned(), "write a size with its unit: 5GiB".to_owned()));
     }
+
     // Negative numbers and octal permissions are read as they are written.
     if matches!(key, "NICE_LEVEL" | "FILE_UMASK")
         || NON_INTEGER_KEYS.split_whitespace().any(|name| name == key)
     {
         return None;
     }
+
     let is_word = |words: &[&str]| words.iter().any(|word| value.eq_ignore_ascii_case(word));
     let effective = effective_number(version, key, value);
     let fix =
@@ -205,6 +209,7 @@ pub fn find_invalid_network_map<'s>(
                 format!("add {missing}"),
             ));
         }
+
         let length = get_setting(bits)
             .and_then(|bits| bits.parse::<u8>().ok())
             .filter(|bits| (1..=32).contains(bits));
@@ -215,6 +220,7 @@ pub fn find_invalid_network_map<'s>(
                 "write a number from 1 to 32".to_owned(),
             ));
         };
+
         for key in classes {
             for network in get_setting(key).unwrap_or_default().split([',', ';']).map(str::trim) {
                 let address =
@@ -301,6 +307,7 @@ mod tests {
         ] {
             assert_eq!(parse_period(text, 1), seconds, "{text}");
         }
+
         assert_eq!(
             [parse_period("1w", 3600), parse_period("36", 3600), parse_period("30m", 3600)],
             [Some(168), Some(36), None]
@@ -335,6 +342,7 @@ mod tests {
                 ("REMAP_DESTINATION_IP_CLASS", to),
             ])
         };
+
         assert_eq!(problem(&[]), None);
         assert_eq!(remap("24", "10.0.0.0", "10.1.0.0"), None);
         let bits = "REMAP_BITS sets the prefix length";

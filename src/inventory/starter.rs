@@ -159,6 +159,7 @@ impl StarterInventory {
             Some(vip) => format!("{{address: {vip}, prefix: {prefix}}}"),
             None => String::new(),
         };
+
         let ssh =
             self.user.as_ref().map_or_else(String::new, |user| format!("ssh:\n  user: {user}\n"));
         let disk = match &self.disk {
@@ -191,6 +192,7 @@ impl StarterInventory {
              may mount it.\n\
              exports:\n"
         );
+
         text.push_str("  - {network: \"*\", path: /, options: [rw, alldirs, maproot=0]}\n");
         if let Some(StarterNode { name, address: Some(address), .. }) =
             self.clients.first().or(self.chunkservers.first())
@@ -202,6 +204,7 @@ impl StarterInventory {
                  [rw, alldirs, maproot=0, admin]}}"
             );
         }
+
         text.push_str("  - {network: \"*\", path: ., options: [rw]}\n");
         text.push_str(
             "\n\

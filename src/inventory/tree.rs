@@ -170,6 +170,7 @@ pub fn parse_yaml(
         nodes: 0,
         copied_bytes: 0,
     };
+
     // The parser buffers a whole `[…]` or `{…}` before its first event, so counting events alone
     // would come too late.
     if has_too_many_separators(text) {
@@ -179,6 +180,7 @@ pub fn parse_yaml(
             "this is not an inventory",
         )?;
     }
+
     for event in Parser::new_from_str(text) {
         let (event, span) = match event {
             Ok(pair) => pair,
@@ -189,6 +191,7 @@ pub fn parse_yaml(
         };
         builder.handle_event(event, marker_position(file, span.start))?;
     }
+
     if builder.root.is_none() {
         builder.diagnostics.error(
             SourcePosition { file, line: 1, column: 1 },
@@ -243,6 +246,7 @@ fn report_syntax_error(
             hint,
         );
     }
+
     // The text after a confusable character is misparsed, and the parser often fails several lines
     // later.
     if let Some(confusable) = confusables::find_confusables(text)
@@ -251,6 +255,7 @@ fn report_syntax_error(
     {
         diagnostics.report_confusable(file, &confusable);
     }
+
     let line = text.lines().nth(at.line.saturating_sub(1)).unwrap_or("");
     let indent: String = line.chars().take_while(|c| c.is_whitespace()).collect();
     let rest = line
@@ -260,6 +265,7 @@ fn report_syntax_error(
     let before = &line[..line.len() - rest.len()];
     let is_content = |line: &str| !line.trim().is_empty() && !line.trim().starts_with('#');
     let above = text.lines().enumerate().take(at.line - 1).filter(|(_, l)| is_content(l)).last();
+
     // An error at the first colon of a line may be caused by the line above: it is either a scalar
     // that continues, or its value is already complete.
     let is_first_colon =
@@ -275,6 +281,7 @@ fn report_syntax_error(
             hint,
         );
     }
+
     let is_shifted = match above {
         Some((_, above)) if is_first_colon => indent.len() > above.len() - above.trim_start().len(),
         _ => info.starts_with("while parsing a block") && before.trim().is_empty(),
@@ -362,6 +369,7 @@ impl YamlTreeBuilder<'_> {
                         "write the value itself",
                     );
                 };
+
                 self.nodes += tree.node_count();
                 self.count_copy(&tree, at)?;
                 if self.open.len() + tree.depth() > MAX_DEPTH {
@@ -433,6 +441,7 @@ impl YamlTreeBuilder<'_> {
                 if is_template { TEMPLATE_HINT } else { "write `key: value`" },
             );
         }
+
         let tag = self.read_tag(tag, at);
         self.open.push(OpenCollection { at, tag, anchor, items: Vec::new(), map });
         Some(())
@@ -450,10 +459,12 @@ impl YamlTreeBuilder<'_> {
                  themselves",
             );
         }
+
         if anchor > 0 {
             self.count_copy(&tree, tree.at)?;
             self.anchors.insert(anchor, tree.clone());
         }
+
         let Some(open) = self.open.last_mut() else {
             self.root = Some(tree);
             return Some(());
@@ -479,6 +490,7 @@ impl YamlTreeBuilder<'_> {
                 _ => self.abort(tree.at, "a key must be one word", "write `key: value`"),
             };
         };
+
         if std::mem::take(&mut pairs.is_merge_key) {
             let all = if let YamlValue::List(items) = tree.kind { items } else { vec![tree] };
             for tree in all {
@@ -493,6 +505,7 @@ impl YamlTreeBuilder<'_> {
             }
             return Some(());
         }
+
         match pairs.key_positions.get(&key.value) {
             Some(first) => {
                 let message = format!(

@@ -123,6 +123,7 @@ mod tests {
         ] {
             assert_eq!(parse_duration(wrong), None, "{wrong}");
         }
+
         for text in ["30s", "1m30s", "2h", "500ms", "0s"] {
             assert_eq!(parse_duration(text).map(format_compact_duration).as_deref(), Some(text));
         }

@@ -44,6 +44,7 @@ pub fn replace_moosefs_version(text: &str, version: &str) -> Option<String> {
         return (old.tag.is_none() && actual == written)
             .then(|| format!("{}{version}{}", &text[..at], &rest[length..]));
     }
+
     // Insert the version before the first key, in the same block or flow style.
     let (first, _) = entries.first()?;
     let at = first.at.byte_offset(text)?;

@@ -71,6 +71,7 @@ impl SecretResolver {
                 "give --age-identity FILE, or set MFSCTL_AGE_IDENTITY",
             ));
         }
+
         let mut identities: Vec<Box<dyn age::Identity>> = Vec::new();
         for path in &self.age_identities {
             let displayed = path.display();
@@ -82,6 +83,7 @@ impl SecretResolver {
                         "use an identity file created by age-keygen",
                     )
                 })?;
+
             let file_identities = file.into_identities().map_err(|e| {
                 InputProblem::new(
                     format!("age identity {displayed}: {e}"),
@@ -90,6 +92,7 @@ impl SecretResolver {
             })?;
             identities.extend(file_identities.into_iter().map(|i| i as Box<dyn age::Identity>));
         }
+
         let to_problem = |e: age::DecryptError| match e {
             age::DecryptError::NoMatchingKeys => InputProblem::new(
                 "none of the age identities can decrypt it",
@@ -100,6 +103,7 @@ impl SecretResolver {
                 "paste the output of age -a under `!age |`",
             ),
         };
+
         let decryptor = age::Decryptor::new_buffered(age::armor::ArmoredReader::new(
             armoured.trim().as_bytes(),
         ))
@@ -125,6 +129,7 @@ impl SecretResolver {
             .take(MAX_SECRET_BYTES)
             .read_to_end(&mut header);
         read.map_err(|e| unable(format!("not an age-encrypted text: {e}")))?;
+
         let lines =
             header.split(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"---"));
         // age adds a "grease" stanza that belongs to no recipient.
@@ -134,6 +139,7 @@ impl SecretResolver {
             })
             .count();
         let mut recipients: Vec<age::x25519::Recipient> = Vec::new();
+
         for path in &self.age_identities {
             let text = read_identity_file(path).map_err(|e| unable(e.to_string()))?;
             // The files may also contain old or unrelated keys, and one key may be in two files.
@@ -146,6 +152,7 @@ impl SecretResolver {
                 }
             }
         }
+
         if readers != recipients.len() {
             let given = recipients.len();
             return Err(unable(format!(
@@ -196,6 +203,7 @@ fn read_env_secret(name: &str) -> Result<String, InputProblem> {
             "write !env MFS_AUTH",
         ));
     }
+
     let text = std::env::var_os(name).ok_or_else(|| {
         let fix = format!(
             "run `read -rs {name}; export {name}` and type the value, which keeps it out of the \
@@ -286,6 +294,7 @@ pub fn split_command_line(line: &str) -> Option<Vec<String>> {
             _ => word.get_or_insert_default().push(c),
         }
     }
+
     words.extend(word);
     (quote.is_none() && !words.is_empty()).then_some(words)
 }
@@ -306,6 +315,7 @@ fn read_command_secret(line: &str, base: &Path, timeout: Duration) -> Result<Str
     if !base.as_os_str().is_empty() {
         command.current_dir(base);
     }
+
     let mut child = command.spawn().map_err(|e| {
         InputProblem::new(
             format!("cannot run {program}: {e}"),
@@ -317,10 +327,12 @@ fn read_command_secret(line: &str, base: &Path, timeout: Duration) -> Result<Str
     let stderr = child.stderr.take().map(|pipe| drain_pipe(pipe, &ended));
     let end = Instant::now() + timeout;
     let status = local::wait_for_exit(&mut child, end);
+
     if status.is_none() {
         let _ = child.kill();
         let _ = child.wait();
     }
+
     ended.store(true, Ordering::Release);
     // A child of the command may keep writing, so never wait for that beyond the deadline.
     let collect = |pipe: Option<Receiver<Vec<u8>>>| {
@@ -337,6 +349,7 @@ fn read_command_secret(line: &str, base: &Path, timeout: Duration) -> Result<Str
     } else {
         format!("it printed: {stderr_note}")
     };
+
     match (status, collect(stdout)) {
         (None, _) => Err(InputProblem::new(
             format!("{program} timed out after {} s", timeout.as_secs()),
@@ -484,6 +497,7 @@ fn decode_inventory(name: &str, bytes: Vec<u8>) -> Result<String, Box<Diagnostic
                      read"
                 .to_owned(),
         };
+
         Box::new(Diagnostic {
             line: error.line,
             column: error.column,
@@ -517,6 +531,7 @@ mod tests {
             SecretResolver { age_identities, ..SecretResolver::default() }
         };
         let old = encrypt_armoured(&[mine, colleague], "old").unwrap();
+
         for names in [["mine", "earlier"], ["mine", "mine"]] {
             let refused = given(&names).encrypt_for_same_recipients(&old, "new").unwrap_err();
             assert_eq!(
@@ -524,6 +539,7 @@ mod tests {
                 "the old secret is encrypted for 2 keys, but the given identities include 1 of them"
             );
         }
+
         let new = given(&["earlier", "mine", "colleague"])
             .encrypt_for_same_recipients(&old, "new")
             .unwrap();
@@ -553,6 +569,7 @@ mod tests {
             failed.fix.contains("locked") && !format!("{failed:?}").contains("s3cret"),
             "{failed:?}"
         );
+
         let started = Instant::now();
         assert!(
             run("sh -c 'echo s3cret; sleep 20 & sleep 20'", 300)
@@ -561,6 +578,7 @@ mod tests {
                 .contains("timed out after")
         );
         assert!(started.elapsed() < Duration::from_secs(10));
+
         let started = Instant::now();
         assert_eq!(
             run("sh -c 'sleep 20 & echo s3cret'", 30_000).unwrap(),
@@ -587,6 +605,7 @@ mod tests {
             MAX_SECRET_BYTES - 1,
             "without its last line break"
         );
+
         for bytes in [MAX_SECRET_BYTES + 1, 4 * MAX_SECRET_BYTES] {
             assert_eq!(
                 print(bytes).unwrap_err().message,
@@ -607,6 +626,7 @@ mod tests {
                 .to_string()
                 .ends_with("not a regular file\n  hint: name a file with -i FILE")
         );
+
         for (name, expected) in [
             ("pipe", "not a regular file"),
             ("link", "not a regular file"),

@@ -184,6 +184,7 @@ pub fn build_plan(
         );
         return Err(Error::input(message));
     }
+
     let is_selected = |s: &&PlaybookStage| {
         (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id)
     };
@@ -198,6 +199,7 @@ pub fn build_plan(
             .map(|n| build_host_plan(&stages, cluster, state, options, refused_nodes, n))
             .collect()
     };
+
     let mut hosts = plan_hosts(&[]);
     let refused_nodes: Vec<String> = hosts
         .iter()
@@ -208,12 +210,14 @@ pub fn build_plan(
         // Plan again, so that the other nodes do not wait for these.
         hosts = plan_hosts(&refused_nodes);
     }
+
     let directories_first =
         playbook.name != "provision" || may_create_tenant_directories(cluster, state, &hosts);
     for stage in &mut stages {
         // Otherwise no client could mount while the first client is switched off.
         stage.after.retain(|id| id != TENANTS_STAGE || directories_first);
     }
+
     let notes = if playbook.name == "provision" {
         step::moosefs::version_limits::version_limit_notes(cluster, state)
     } else {
@@ -300,6 +304,7 @@ fn build_host_plan(
             .collect();
         return HostPlan { node: node.name.clone(), unknown, stages };
     };
+
     let mut pending = facts.pending.clone();
     let mut fstab: Option<String> = None;
     let mut refused = false;
@@ -319,6 +324,7 @@ fn build_host_plan(
                 refused_nodes,
                 options,
             };
+
             let outcome = step::plan_step(definition, &view);
             log_outcome(&node.name, &stage.id, definition.name, &outcome);
             refused = matches!(outcome, StepOutcome::Refused(_));
@@ -333,6 +339,7 @@ fn build_host_plan(
             }
             steps.push(PlannedStep { name: definition.name, outcome });
         }
+
         if !stage.run.is_empty() && !refused {
             let action = HostAction::run(
                 format!("run {}", remote::shell::shell_join(&stage.run)),
@@ -343,6 +350,7 @@ fn build_host_plan(
                 outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]),
             });
         }
+
         let undo = |definition: &'static step::StepDefinition| {
             let outcome = (definition.plan)(&StepView {
                 cluster,
@@ -469,6 +477,7 @@ mod tests {
         };
         world.state.insert("node6".to_owned(), Err("no route".to_owned()));
         assert!(!waits(&world), "there are none");
+
         let clients = vec!["node7".into()];
         world.cluster.tenants.push(Tenant {
             name: "a".into(),
@@ -478,6 +487,7 @@ mod tests {
             ..Tenant::default()
         });
         assert!(waits(&world), "nobody knows whether its folder is there");
+
         world
             .facts_mut("node7")
             .moosefs
@@ -522,10 +532,12 @@ mod tests {
                          nodes:\n  a: {address: 172.16.0.41, roles: [master, metalogger, \
                          chunkserver]}\n  b: {address: 172.16.0.42, roles: [master, metalogger, \
                          chunkserver]}\n  c: {address: 172.16.0.43, roles: [chunkserver]}\n";
+
         let world = StepFixture::for_cluster(
             crate::inventory::parse_inventory_text("small.yaml", inventory).unwrap().cluster,
         );
         assert_eq!(world.cluster.ha.witnesses, ["c"]);
+
         for host in world.plan_playbook("provision", &PlanScope::default()).hosts {
             assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());
             assert!(host.has_work_in_step("chunkserver-running"), "{}", host.node);

@@ -28,6 +28,7 @@ pub fn render_discovered_machines(draft: &InventoryDraft, color: bool) -> String
         .map(plain_cell)
         .to_vec()
     });
+
     table::render_table(
         "Machines",
         &["name", "address", "roles", "data, mounts"],
@@ -52,6 +53,7 @@ pub fn render_remarks(remarks: &[AdoptionRemark]) -> String {
                 .or_default()
                 .extend(remark.node.as_deref());
         }
+
         if lines.is_empty() {
             continue;
         }
@@ -92,6 +94,7 @@ pub fn adoption_json(
             })
         })
         .collect();
+
     let nodes: Vec<Value> = draft
         .nodes
         .iter()

@@ -35,6 +35,7 @@ pub fn render_backup_summary(summary: &BackupSummary) -> String {
         m.node,
         m.path
     );
+
     if let Some(last) = &m.last_change {
         text += &format!("\n  last change {} at {}", format::format_number(last.id), last.time);
     }
@@ -46,6 +47,7 @@ pub fn render_backup_summary(summary: &BackupSummary) -> String {
             m.base
         );
     }
+
     for reason in &m.degraded {
         text += &format!("\n  degraded: {reason}");
     }
@@ -110,6 +112,7 @@ mod tests {
             removed,
         })
         .unwrap();
+
         let verified = serde_json::to_string(&VerifiedBackup {
             backup,
             manifest: &manifest,
@@ -138,12 +141,14 @@ mod tests {
                 removed: vec!["/backup/prod-0".into()],
             })
         };
+
         let sound = render(&manifest);
         assert!(
             sound.contains("with every change since version")
                 && sound.contains("removed /backup/prod-0"),
             "{sound}"
         );
+
         manifest.degraded = vec!["behind".into()];
         let degraded = render(&manifest);
         assert!(

@@ -57,6 +57,7 @@ pub fn render_plugin_output(
             _ => PluginStatus::Ok,
         }
     };
+
     let problems: Vec<&Finding> =
         findings.iter().filter(|f| f.severity > Severity::Notice).collect();
     let id = |f: &Finding| f.id.unwrap_or(f.rule);
@@ -76,6 +77,7 @@ pub fn render_plugin_output(
             rest.join(", ")
         ));
     }
+
     // `|` separates the text from the performance data, so the text must not contain one.
     let summary = sanitize_line(&parts.join("; ")).replace('|', "/");
     (
@@ -121,6 +123,7 @@ fn performance_data(report: &ClusterReport) -> Vec<String> {
     out.push(format!("missing={};;0;0", sum.missing));
     out.push(format!("endangered={};0;;0", sum.endangered));
     out.push(format!("undergoal={};0;;0", sum.undergoal));
+
     let [warning, critical] = [SPACE_WARNING_PERCENT, SPACE_CRITICAL_PERCENT]
         .map(|percent| total / 100 * u64::from(percent));
     out.push(format!("used={}B;{warning};{critical};0;{total}", total.saturating_sub(free)));

@@ -21,6 +21,7 @@ pub fn render_client_list(rows: &[ClientMountStatus], color: bool, width: Option
         "open",
         "operations",
     ];
+
     render_table_within(
         "Clients",
         &headers,
@@ -42,6 +43,7 @@ fn client_cells(row: &ClientMountStatus) -> Vec<TableCell> {
         | ClientMountState::StaleSession => CellTone::Warn,
         _ => CellTone::Bad,
     };
+
     let session = row.session.as_ref();
     let session_cell = |read: &dyn Fn(&moosefs::protocol::ClientSession) -> String| {
         session.map_or_else(dash_cell, |s| plain_cell(read(s)))
@@ -100,6 +102,7 @@ mod tests {
             session: Some(client_session(address, 7)),
             state: ClientMountState::Healthy,
         };
+
         let lost = ClientMountStatus {
             mounted: Some(false),
             responds: None,
@@ -109,11 +112,13 @@ mod tests {
             ..healthy.clone()
         };
         let text = render_client_list(&[healthy.clone(), lost], false, Some(160));
+
         for part in
             ["node6", "/mnt/mfs", "ok", "120 this hour, 340 last hour", "NOT MOUNTED", "/mnt/?x?y"]
         {
             assert!(text.contains(part), "{part}:\n{text}");
         }
+
         let document = client_list_json("c", &[healthy]);
         assert_eq!(
             (&document["clients"][0]["state"], &document["clients"][0]["session"]["id"]),

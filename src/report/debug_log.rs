@@ -94,6 +94,7 @@ fn select_filter(verbosity: u8, variable: Option<&OsStr>) -> Result<Option<Targe
         let level = if verbosity > 2 { Level::TRACE } else { Level::DEBUG };
         return Ok((verbosity >= 2).then(|| Targets::new().with_default(level)));
     }
+
     let invalid = |reason: String| {
         Error::input(format!("{FILTER_VARIABLE}={text}: {reason}"))
             .hint(
@@ -105,11 +106,13 @@ fn select_filter(verbosity: u8, variable: Option<&OsStr>) -> Result<Option<Targe
                 TARGETS.join(", ")
             ))
     };
+
     if text.contains('[') {
         return Err(invalid("spans and fields cannot be filtered".to_owned()));
     }
     let filter =
         directives.join(",").parse::<Targets>().map_err(|error| invalid(error.to_string()))?;
+
     // A misspelt level parses as a target, and would switch nothing on.
     if let Some((unknown, _)) = filter.iter().find(|(target, _)| !TARGETS.contains(target)) {
         return Err(invalid(format!("{unknown:?} is neither a level nor a target")));
@@ -307,6 +310,7 @@ mod tests {
                 }
             }
         }
+
         assert_eq!(Vec::from_iter(used), TARGETS);
         let manual = include_str!("../../docs/reference.md");
         assert!(TARGETS.iter().all(|target| manual.contains(&format!("| `{target}` |"))));

@@ -34,6 +34,7 @@ pub fn render_diagnosis(
         if matching.is_empty() {
             continue;
         }
+
         out += &format!(
             "{}\n",
             colorize_by_severity(
@@ -47,6 +48,7 @@ pub fn render_diagnosis(
         }
         out += "\n";
     }
+
     if verbose {
         out += &render_table_within(
             "Ports",
@@ -57,6 +59,7 @@ pub fn render_diagnosis(
         );
         out += "\n";
     }
+
     out += &wrap_paragraph("Ports: ", &summarize_port_tests(attempts, verbose), wrap_width);
     let checked = findings.iter().filter(|f| f.severity == Severity::Ok).count();
     out += &wrap_paragraph("Checks: ", &format!("{checked} found nothing wrong"), wrap_width);
@@ -69,6 +72,7 @@ pub fn render_diagnosis(
             wrap_width,
         );
     }
+
     if findings.iter().any(|f| f.severity > Severity::Ok) {
         out += &wrap_paragraph(
             "More: ",
@@ -99,6 +103,7 @@ pub fn render_slowness_causes(
         out += &wrap_paragraph("    ", &sanitize_line(&cause.message), wrap_width);
         out += &wrap_paragraph("    fix: ", &sanitize_line(&cause.fix), wrap_width);
     }
+
     for (node, reason) in unknown {
         out += &wrap_paragraph(
             "not known: ",
@@ -106,6 +111,7 @@ pub fn render_slowness_causes(
             wrap_width,
         );
     }
+
     let conclusion = match causes.len() {
         0 if unknown.is_empty() => "nothing is slow here".to_owned(),
         0 => "nothing slow was found".to_owned(),
@@ -129,6 +135,7 @@ pub fn slowness_json(cluster: &str, causes: &[Finding], usage: &ClusterUsage) ->
             "fix": f.fix,
         })
     });
+
     json!({
         "format": JSON_FORMAT_VERSION,
         "cluster": cluster,
@@ -218,6 +225,7 @@ pub fn diagnosis_json(
             "why": entry.map(|e| e.why), "fix": f.fix, "fixable": is_auto_fixable(f),
         })
     });
+
     let ports = attempts.iter().map(|a| {
         json!({
             "from": a.from,
@@ -230,6 +238,7 @@ pub fn diagnosis_json(
             "as_expected": a.is_as_expected(),
         })
     });
+
     let fixed = fixed.iter().map(|(node, action)| json!({ "node": node, "action": action }));
     json!({
         "format": JSON_FORMAT_VERSION,
@@ -296,6 +305,7 @@ mod tests {
             .unwrap()
             .pending_markers
             .insert("drbd:adjust".to_owned());
+
         let mut attempts =
             required_port_probes(&crate::step::testing::reference_cluster(), &healthy_report());
         for attempt in &mut attempts {
@@ -345,6 +355,7 @@ mod tests {
         );
         assert_eq!(document["summary"]["warning"], 1);
         assert_eq!(document["fixed"][0]["node"], "node2");
+
         let blocked =
             document["ports"].as_array().unwrap().iter().find(|p| p["port"] == 9422).unwrap();
         assert_eq!(

@@ -17,6 +17,7 @@ pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: b
         .moves
         .iter()
         .for_each(|timings| out.push_str(&switchover::render_switchover_timings(timings, color)));
+
     let gap = drill.gap_ms.map_or_else(|| "not measured".to_owned(), format_ms_as_seconds);
     out.push_str(&format!("Longest gap: {gap}\n"));
     match &drill.client {
@@ -43,6 +44,7 @@ pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: b
                     masters.join(", then ")
                 ));
             }
+
             if let Some(note) = &client.note {
                 out.push_str(&format!("The client stopped writing: {}\n", sanitize_line(note)));
             }
@@ -72,6 +74,7 @@ mod tests {
             longest_ms: 5200,
             ..ClientWriteStats::default()
         };
+
         let confirmed = ["m1", "m2", "m1"]
             .map(|master| ConfirmedWrites { master: master.into(), records: 20 })
             .into();

@@ -84,6 +84,7 @@ pub fn render_sustained_files(
             ]
         })
         .collect();
+
     table::render_table_within(
         "Deleted files that are still open",
         &["path", "size", "open on"],
@@ -108,6 +109,7 @@ pub fn render_quotas(quotas: &[(Vec<u8>, QuotaState)], color: bool, width: Optio
         let limited = resources
             .iter()
             .filter(|(_, bound, _)| !quota.has_limits() || bound.soft.or(bound.hard).is_some());
+
         for (resource, bound, show) in limited {
             let limit = |limit: Option<u64>| plain_cell(limit.map_or_else(|| "-".to_owned(), show));
             let tone = match bound.used_fraction() {
@@ -124,6 +126,7 @@ pub fn render_quotas(quotas: &[(Vec<u8>, QuotaState)], color: bool, width: Optio
             ]);
         }
     }
+
     table::render_table_within(
         "Quotas",
         &["directory", "resource", "used", "soft limit", "hard limit"],
@@ -155,6 +158,7 @@ pub fn render_directory_stats(
         ]
         .concat()
     };
+
     let rows: Vec<_> = paths.iter().zip(stats).map(row).collect();
     table::render_table_within(
         "Directories",
@@ -208,6 +212,7 @@ pub fn render_file_chunks(
         attr.gid,
         attr.mode
     );
+
     let row = |chunk: &ChunkCopies| {
         let copy = |copy: &ChunkCopy| {
             let state = match copy.state {
@@ -225,6 +230,7 @@ pub fn render_file_chunks(
                 node_name(copy.address).unwrap_or_else(|| copy.address.to_string())
             )
         };
+
         let copies: Vec<String> = chunk.copies.iter().map(copy).collect();
         let (label, tone) = match (chunk.chunk, chunk.is_readable()) {
             (0, _) => ("zeros, takes no space".to_owned(), CellTone::Dim),

@@ -101,6 +101,7 @@ pub fn wrap_paragraph(prefix: &str, text: &str, width: usize) -> String {
         line.push_str(&word);
         empty = false;
     }
+
     out.push_str(line.trim_end());
     out.push('\n');
     out
@@ -128,6 +129,7 @@ fn split_for_wrapping(text: &str, line_width: usize) -> Vec<String> {
             quoted.clear();
         }
     }
+
     words.extend(quoted.into_iter().map(str::to_owned));
     words
 }

@@ -95,6 +95,7 @@ pub fn render_ha_status(
                 .map(|(_, r)| r.as_ref().map_or_else(|_| unknown_cell(), |r| read(cluster, r))),
         )
     };
+
     let rows: Vec<Vec<TableCell>> = ROWS.iter().map(row).collect();
     let title = format!(
         "{}: automatic failover is {}",
@@ -120,6 +121,7 @@ pub fn ha_status_json(
             }
         })
         .collect();
+
     let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
     json!({
         "format": 1,
@@ -187,6 +189,7 @@ fn format_witness_votes(cluster: &Cluster, report: &HaReport) -> String {
     if votes.is_empty() {
         return "none".to_owned();
     }
+
     let name = |address: &std::net::Ipv4Addr| {
         cluster
             .nodes
@@ -224,11 +227,13 @@ mod tests {
             "layers",
             render_ha_status(&cluster, &layers, &evaluate_agent_reports(&layers), false, Some(110))
         );
+
         let document = ha_status_json(&cluster, &layers, &evaluate_agent_reports(&layers));
         assert_eq!(
             (&document["healthy"], &document["nodes"][0]["layers"]["hold"]["by"]),
             (&json!(false), &json!("ann@desk"))
         );
+
         let lost = [(
             "m1".to_owned(),
             Err(crate::fact::ha_report::AgentQueryError::Failed("unreachable".to_owned())),

@@ -69,6 +69,7 @@ impl<'a> LogFormatter<'a> {
         let prefix = format!("{time} {:width$}", sanitize_line(node), width = self.name_width);
         let prefix = paint(NODE_COLORS[node_index % NODE_COLORS.len()], &prefix);
         let mut out = String::new();
+
         // Every line of a multi-line message is prefixed with its node, so that grep finds all of
         // them.
         for (number, part) in message.lines().chain(message.is_empty().then_some("")).enumerate() {
@@ -138,6 +139,7 @@ mod tests {
             plain.format_line("m1", &sample_line("loaded", 6)),
             "11-24 19:54:58.951 m1    mfsmaster: loaded\n"
         );
+
         let two = plain
             .format_line("node2", &sample_line("one drbd-secret\ntwo \u{1b}[2J AUTH_CODE=x", 6));
         assert_eq!(
@@ -145,6 +147,7 @@ mod tests {
             "11-24 19:54:58.951 node2 mfsmaster: one ********\n\
              11-24 19:54:58.951 node2     two ?[2J AUTH_CODE=********\n"
         );
+
         let painted = sample_formatter(true, false).format_line("m1", &sample_line("bad", 3));
         assert!(
             painted.starts_with("\u{1b}[36m11-24") && painted.contains("\u{1b}[31mmfsmaster: bad"),

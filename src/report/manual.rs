@@ -139,6 +139,7 @@ impl MarkdownRenderer {
                                 .flat_map(|line| line.split('┆'))
                                 .flat_map(commands_in)
                                 .count();
+
                     self.out += &if is_copyable {
                         table + "\n"
                     } else {
@@ -246,6 +247,7 @@ mod tests {
                     | it hangs for everybody | `mfsctl status` |\n\n    mfsctl docs\n";
         let shown = render_manual_page(text, Some(40), false);
         assert!(shown.lines().all(|l| l.chars().count() <= 40), "{shown}");
+
         for part in
             ["Emergency\n=========\n", "1. one\n2. two\n", "\n    mfsctl docs\n", "│ what you see"]
         {

@@ -61,6 +61,7 @@ fn mask_values_in_line(line: &str) -> String {
         let value = after + line[after..].len()
             - line[after..].trim_start_matches([' ', '\t', '=', ':', '"', '\'']).len();
         let to_line_end = key == "auth_code";
+
         // A quoted shell assignment, or a string in indented JSON, ends at the last quote, whatever
         // it contains.
         let quote = [("='", '\''), ("\": \"", '"')]
@@ -73,6 +74,7 @@ fn mask_values_in_line(line: &str) -> String {
         let end = quoted
             .unwrap_or_else(|| value + line[value..].find(stops).unwrap_or(line.len() - value));
         out.push_str(&line[at..value]);
+
         // A key that is not followed by a separator is part of a longer word, so there is nothing
         // to mask.
         if value > after && end > value {
@@ -82,6 +84,7 @@ fn mask_values_in_line(line: &str) -> String {
         }
         at = end;
     }
+
     out.push_str(&line[at..]);
     out
 }

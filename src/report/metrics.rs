@@ -52,6 +52,7 @@ fn render_metrics_with(
         write_chunkserver_metrics(&mut writer, report, master);
         write_metalogger_and_client_metrics(&mut writer, report, master);
     }
+
     write_disk_metrics(&mut writer, report);
     write_mount_metrics(&mut writer, report);
     write_job_metrics(&mut writer, report);
@@ -118,11 +119,13 @@ fn write_finding_metrics(writer: &mut MetricsWriter, findings: &[Finding]) {
         "Whether the cluster has no warning or critical findings.",
         bool_to_sample(health::is_healthy(findings)),
     );
+
     let severities = [Severity::Notice, Severity::Warning, Severity::Critical];
     let count =
         |severity: Severity| findings.iter().filter(|f| f.severity == severity).count() as f64;
     let samples = severities.map(|s| (vec![("severity", s.as_str())], Some(count(s))));
     writer.write_gauge("mfs_findings", "Number of health findings, by severity.", samples);
+
     // Findings with the same rule, subject and severity form one series, whose value is their
     // number.
     let mut series: BTreeMap<_, f64> = BTreeMap::new();
@@ -130,6 +133,7 @@ fn write_finding_metrics(writer: &mut MetricsWriter, findings: &[Finding]) {
         *series.entry((finding.rule, finding.subject.as_str(), finding.severity)).or_default() +=
             1.0;
     }
+
     let labels = |(rule, subject, severity): (_, _, Severity)| {
         vec![("rule", rule), ("severity", severity.as_str()), ("subject", subject)]
     };
@@ -215,6 +219,7 @@ fn write_master_pair_metrics(writer: &mut MetricsWriter, report: &ClusterReport)
             |n| n.agent.as_ref().map(|a| a.hold.as_ref().map_or(0.0, |h| h.seconds_left as f64)),
         ),
     ];
+
     for (name, help, value) in values {
         writer.write_gauge(
             name,
@@ -283,6 +288,7 @@ fn write_warm_standby_metrics(writer: &mut MetricsWriter, report: &ClusterReport
             seconds(standby.expected_downtime_ms),
         ),
     ];
+
     for (name, help, value) in values {
         writer.write_gauge(name, help, [(vec![node], value)]);
     }
@@ -315,6 +321,7 @@ fn write_mfsmaster_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
         "Always 1; the version label is the MooseFS version of the active master.",
         [(vec![("version", version.as_str())], Some(1.0))],
     );
+
     let sum = &master.chunks.all;
     let values: [(&str, &str, f64); 20] = [
         (
@@ -396,6 +403,7 @@ fn write_mfsmaster_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
             bool_to_sample(master.chunks.progress.is_settled()),
         ),
     ];
+
     for (name, help, value) in values {
         writer.write_single_gauge(name, help, value);
     }
@@ -446,6 +454,7 @@ fn write_chunkserver_metrics(
             |s| f64::from(s.queue),
         ),
     ];
+
     for (name, help, value) in values {
         writer.write_gauge(
             name,
@@ -453,6 +462,7 @@ fn write_chunkserver_metrics(
             master.chunkservers.iter().enumerate().map(|(at, s)| (labels(at), Some(value(s)))),
         );
     }
+
     // A chunkserver of the inventory that never connected is not in the master's list, but must
     // still appear in the metrics.
     let unseen =
@@ -481,6 +491,7 @@ fn write_metalogger_and_client_metrics(
         "Whether the metalogger is connected to the master.",
         samples,
     );
+
     let mut operations: BTreeMap<&str, u64> = BTreeMap::new();
     for session in &master.sessions {
         // Machines outside the inventory share one series, because there may be thousands.
@@ -490,6 +501,7 @@ fn write_metalogger_and_client_metrics(
         *operations.entry(node.map_or("other", |node| node.name.as_str())).or_default() +=
             session.operations.0;
     }
+
     let samples =
         operations.into_iter().map(|(node, count)| (vec![("node", node)], Some(count as f64)));
     writer.write_gauge(
@@ -498,6 +510,7 @@ fn write_metalogger_and_client_metrics(
          hour.",
         samples,
     );
+
     let live = master.sessions.iter().filter(|s| s.connections > 0).count();
     writer.write_single_gauge("mfs_sessions", "Number of connected client sessions.", live as f64);
     writer.write_single_gauge(
@@ -558,6 +571,7 @@ fn write_disk_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
             },
         ),
     ];
+
     for (name, help, value) in values {
         writer.write_gauge(
             name,
@@ -594,6 +608,7 @@ fn write_job_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
             |s| Some(s.job.schedule.period() as f64),
         ),
     ];
+
     for (name, help, value) in values {
         let samples = statuses.iter().map(|status| {
             let mut labels = vec![("name", status.job.name.as_str())];
@@ -675,6 +690,7 @@ mod tests {
         report.make_unreachable("node2");
         report.make_unreachable("node7");
         report.master = MasterQueryResult::silent("connection refused");
+
         let text = render_valid_metrics(&report);
         let series = parse_series(&text);
         let of = |name: &str| series.iter().filter(|s| s.starts_with(&format!("{name}{{"))).count();
@@ -865,6 +881,7 @@ mod tests {
                 rule["annotations"]["summary"].as_str().is_some_and(|s| !s.is_empty()),
                 "{name}"
             );
+
             let expression = rule["expr"].as_str().unwrap();
             let used = metric_names_in(expression);
             // Two exporters, or one exporter and a textfile, collect at different times.
@@ -872,6 +889,7 @@ mod tests {
                 !expression.contains("sum by (cluster)"),
                 "{name}: nodes are summed within one exporter"
             );
+
             // `MfsctlFileOld` uses a metric of the node exporter, to detect that the textfile is no
             // longer written.
             assert!(!used.is_empty() || name == "MfsctlFileOld", "{name}");
@@ -882,6 +900,7 @@ mod tests {
                     "{name}: a gathering in a takeover is shown for a minute and longer"
                 );
             }
+
             if name == "MooseFSMetadataWentBack" {
                 assert!(
                     expression.contains("[1h]"),
@@ -903,6 +922,7 @@ mod tests {
              1}}]}",
         );
         report.master_report_mut().chunkservers.pop();
+
         let known = Some(0.0);
         let stats = exporter::ExporterStats {
             snapshot_age: known,
@@ -927,6 +947,7 @@ mod tests {
                 if family.contains(" counter\n") { " (counter)" } else { "" }
             )
         };
+
         let list =
             String::from_iter(text.split("# HELP ").skip(1).map(describe).collect::<BTreeSet<_>>());
         for declared in
@@ -938,6 +959,7 @@ mod tests {
                 &declared[1]
             );
         }
+
         let path = "docs/metrics-reference.md";
         let marker = "<!-- metrics -->\n";
         let page = std::fs::read_to_string(path).unwrap();
@@ -945,6 +967,7 @@ mod tests {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, &expected).unwrap();
         }
+
         assert!(
             std::fs::read_to_string(path).unwrap() == expected,
             "{path} is not current: run this test with UPDATE_DOCS=1"

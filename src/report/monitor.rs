@@ -109,6 +109,7 @@ impl ProgressMonitor {
             *ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner) =
                 Arc::downgrade(&display);
         }
+
         Self {
             started: Instant::now(),
             verbose,
@@ -249,6 +250,7 @@ impl ProgressMonitor {
         if let Some(line) = self.permanent_line(event).filter(|_| important || self.verbose > 0) {
             let _ = multi.println(line);
         }
+
         let bar = bars.entry(event.node.clone()).or_insert_with(|| {
             let bar = multi.add(ProgressBar::new_spinner());
             if let Ok(style) = ProgressStyle::with_template("{spinner} {prefix}  {wide_msg}") {
@@ -258,6 +260,7 @@ impl ProgressMonitor {
             bar.enable_steady_tick(Duration::from_millis(120));
             bar
         });
+
         match &event.kind {
             EngineEventKind::Connecting => bar.set_message("connecting"),
             EngineEventKind::Connected(_) => bar.set_message("reading facts"),
@@ -314,6 +317,7 @@ impl ProgressMonitor {
         let begun = before
             .filter(|line| line.title == title)
             .map_or_else(Instant::now, |line| line.first_printed);
+
         if before.is_none_or(|line| {
             line.last_printed.elapsed() >= progress_line_interval(begun.elapsed())
         }) {
@@ -351,6 +355,7 @@ mod tests {
                 kind: EngineEventKind::Progress { title: "wait".to_owned(), progress },
             })
         };
+
         assert!(
             line(None)
                 .is_some_and(|line| line.ends_with("s node1  wait: node2 loads the metadata"))
@@ -371,6 +376,7 @@ mod tests {
                     .ends_with("node1  STATE NOT KNOWN: no JSON")
             )
         };
+
         crate::engine::fleet::report_facts(
             &cluster.nodes[0],
             &mut Default::default(),
@@ -393,6 +399,7 @@ mod tests {
             }
             count
         };
+
         assert!(
             (30..80).contains(&lines(1)) && (100..250).contains(&lines(12)),
             "{} {}",

@@ -62,6 +62,7 @@ pub fn render_alert_tests(results: &[NodeAlertTests], color: bool, width: Option
             }
         }
     }
+
     let mut out = render_table_within(
         "Alerts",
         &["node", "way", "account", "to", "result", "s"],
@@ -118,6 +119,7 @@ mod tests {
             response: words.into(),
             seconds: 1.25,
         };
+
         vec![
             NodeAlertTests {
                 node: "node1".into(),

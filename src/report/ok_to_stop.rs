@@ -55,6 +55,7 @@ fn render_stop_impact(assessment: &StopAssessment) -> String {
                 .to_owned(),
         });
     }
+
     if !impact.mounts.is_empty() {
         lines.push(format!(
             "mounts that become unavailable: {} ({} files open)",
@@ -87,16 +88,19 @@ mod tests {
                 false,
             )
         };
+
         assert!(
             output(&report).contains("new replicas: replication starts 1800 s after a clean stop")
         );
         report.master_report_mut().chunkservers[0].maintenance = MaintenanceMode::On;
         assert!(output(&report).contains("new replicas: none until the maintenance ends"));
+
         report.master_report_mut().version = ReleaseVersion::new(3, 0, 72);
         assert!(
             output(&report).contains("new replicas: none until the maintenance ends"),
             "only a clean stop does not hold them there"
         );
+
         report.master_report_mut().chunkservers[1].connected = false;
         assert!(
             output(&report).contains("new replicas: replication starts immediately"),

@@ -70,6 +70,7 @@ fn render_host_plan(host: &HostPlan, diff: bool, verbose: bool) -> String {
     if host.actions().next().is_none() && host.first_refusal().is_none() && !verbose {
         return format!("{}: nothing to do\n", host.node);
     }
+
     let mut out = format!("{}:\n", host.node);
     for stage in &host.stages {
         for step in &stage.steps {
@@ -132,6 +133,7 @@ fn render_file_diff(file: &ManagedFile) -> String {
     if before == file.content {
         return String::new();
     }
+
     // If only a secret changes, the masked texts are equal, and that fact is reported instead of a
     // diff. The existing file may hold a secret that is not in the inventory. Scripts hold no
     // secrets, but contain many of the keys that precede one.
@@ -144,11 +146,13 @@ fn render_file_diff(file: &ManagedFile) -> String {
             text.to_owned()
         })
     };
+
     let old = show(before);
     let new = show(&file.content);
     if old == new {
         return "      (only a secret changes)\n".to_owned();
     }
+
     let from = if file.previous_content.is_some() { file.path.as_str() } else { "/dev/null" };
     let diff = TextDiff::from_lines(old.as_str(), new.as_str())
         .unified_diff()
@@ -173,6 +177,7 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
                 }
             }
         }
+
         for (key, otherwise) in
             [("only_if", GuardFailurePolicy::Skip), ("requires", GuardFailurePolicy::Stop)]
         {
@@ -182,6 +187,7 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
         }
         value
     };
+
     let step = |s: &crate::playbook::plan::PlannedStep| match &s.outcome {
         StepOutcome::Actions(actions) => {
             json!({ "step": s.name, "actions": actions.iter().map(action).collect::<Vec<_>>() })
@@ -193,6 +199,7 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
             json!({ "step": s.name, "refused": masker.mask(&r.found), "fix": r.fix })
         }
     };
+
     let hosts = plan.hosts.iter().map(|h| {
         let stages: Vec<Value> = h
             .stages
@@ -204,6 +211,7 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
                 })
             })
             .collect();
+
         json!({
             "node": h.node,
             "unknown": h.unknown,
@@ -211,6 +219,7 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
             "stages": stages,
         })
     });
+
     json!({
         "playbook": plan.playbook,
         "actions": plan.len(),
@@ -334,6 +343,7 @@ mod tests {
             };
             HostPlan { node: node.to_owned(), unknown: None, stages: vec![stage] }
         };
+
         let routine =
             [vec![action("routine"); 10], vec![action("format /dev/sdb").with_impact(Formats)]]
                 .concat();
@@ -358,6 +368,7 @@ mod tests {
                 stages: Vec::new(),
             },
         ];
+
         let stages = crate::playbook::load_embedded_playbook("provision").unwrap().stages;
         let plan =
             ClusterPlan { playbook: "provision".to_owned(), stages, hosts, notes: Vec::new() };

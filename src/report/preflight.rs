@@ -54,6 +54,7 @@ pub(super) fn render_results_table(
             plain_cell(&a.expected),
         ]
     };
+
     let rows: Vec<_> = results.iter().map(row).collect();
     let mut out =
         table::render_table(title, &[name_header, "", "measured", "wanted"], &rows, color);
@@ -88,6 +89,7 @@ mod tests {
             false,
             false,
         );
+
         assert!(
             text.contains("2 of 2 passed")
                 && text.contains("not tested")

@@ -88,12 +88,14 @@ pub(super) fn escaped_forms(secret: &str) -> Vec<String> {
             }
         })
         .collect();
+
     let mut forms = vec![
         secret.to_owned(),
         json.trim_matches('"').to_owned(),
         secret.replace('\'', r"'\''"),
         encoded,
     ];
+
     // keepalived uses only the first eight characters of its password, and logs them when it
     // truncates it.
     forms.extend(

@@ -31,6 +31,7 @@ pub fn render_restore_sources(
         sanitize_line(&cluster.name),
         describe_file_system_id(assessment)
     );
+
     // Keep each name on one line, so that it can be copied into `--from`.
     let longest = assessment
         .sources
@@ -48,6 +49,7 @@ pub fn render_restore_sources(
         ),
         None => render_table_within(&title, &headers, &rows, color, width),
     };
+
     let wrap_width = usize::from(width.unwrap_or(100).max(60));
     out += &match &assessment.choice {
         Some(choice) => {
@@ -221,6 +223,7 @@ mod tests {
             doubtful: Vec::new(),
             last: None,
         });
+
         let behind = (next > 0).then(|| 10_200 - next);
         let name = place.split(' ').next_back().unwrap().to_owned();
         let place = place.to_owned();
@@ -256,6 +259,7 @@ mod tests {
             last: Some(ChangeStamp { id: 199, time: 1_700_000_000 }),
             loss,
         };
+
         let assessment = RestoreAssessment {
             id: Some(7),
             id_origin: "3 chunkserver disks belong to it".into(),
@@ -271,6 +275,7 @@ mod tests {
             ],
             choice: Some(choice),
         };
+
         let text = render_restore_sources(&cluster, &assessment, false, Some(140));
         for part in [
             "0000000000000007",
@@ -281,6 +286,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
+
         assert!(text.contains(" backup ") && text.matches("/b/prod-1").count() == 1, "{text}");
         let path = "/var/backups/mfs/prod-20261123T221500Z";
         let sources = vec![rated_source(
@@ -295,6 +301,7 @@ mod tests {
             false,
             Some(140),
         );
+
         assert!(long.contains(path), "{long}");
         let open = render_restore_sources(
             &cluster,
@@ -306,6 +313,7 @@ mod tests {
             open.contains("Best: not known") && !open.contains("nothing to restore from"),
             "{open}"
         );
+
         let document = restore_sources_json(
             &cluster,
             &assessment,
@@ -331,6 +339,7 @@ mod tests {
             backup_time: None,
             contents: found,
         };
+
         let assessment = assess_restore_sources(
             std::slice::from_ref(&source),
             &RestoreEvidence::default(),

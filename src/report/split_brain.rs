@@ -32,6 +32,7 @@ pub fn render_split_brain(
     if diagnosis.state == ReplicationDiagnosis::InSync {
         return out;
     }
+
     let headers = ["", sides[0].node.as_str(), sides[1].node.as_str()];
     let split = matches!(
         diagnosis.state,
@@ -69,6 +70,7 @@ pub fn render_split_brain(
         }));
         rows.push(diverged_changes_row("top operations", diagnosis, format_top_operations));
     }
+
     rows.push(side_row("read from", sides, |s| {
         s.read_error
             .as_ref()
@@ -91,6 +93,7 @@ pub fn render_split_brain(
             wrap_width,
         );
     }
+
     out += &wrap_paragraph("Next: ", diagnosis.state.description_and_fix().1, wrap_width);
     out
 }
@@ -143,6 +146,7 @@ pub fn describe_discarded_changes(
             .is_none()
             .then(|| "an unknown number of changes: it has no changelogs".to_owned());
     };
+
     let caveat = if split_version.is_some() {
         ""
     } else {
@@ -266,6 +270,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
+
         let document = split_brain_json(&cluster, &sides, &diagnosis);
         assert_eq!(
             (&document["verdict"]["state"], &document["verdict"]["keep"]),
@@ -285,6 +290,7 @@ mod tests {
                 .unwrap()
                 .contains("an unknown number of changes")
         );
+
         // If the version at which the sides diverged is unknown, the known changes are no measure
         // of the loss.
         let unknown =

@@ -62,6 +62,7 @@ pub fn health_headline(findings: &[Finding]) -> String {
             parts.push(format!("{number} {}", if number == 1 { singular } else { plural }));
         }
     }
+
     let state = if critical + warnings == 0 { "healthy" } else { "NOT HEALTHY" };
     // If both masters were stopped on purpose, the other findings are consequences of that.
     let stopped = findings.iter().filter(|f| f.id == Some(STOPPED_ON_PURPOSE.id)).count() > 1;
@@ -100,6 +101,7 @@ pub fn render_status(
         let free_lines = SCREEN_LINES.saturating_sub(out.lines().count() + verdict.lines().count());
         return out + &render_notices(findings, color, wrap_width, free_lines) + &verdict;
     }
+
     out += &render_tables(report, None, color, width, verbose);
     if verbose {
         out += &optional_stats::render_optional_stats(report, color, width);
@@ -143,6 +145,7 @@ fn render_tables(
             width,
         ));
     }
+
     for (title, headers, mut rows) in [
         (
             "Chunkservers",
@@ -168,6 +171,7 @@ fn render_notices(findings: &[Finding], color: bool, width: usize, max_lines: us
     if complete.lines().count() <= max_lines {
         return complete;
     }
+
     let mut out = "\n".to_owned();
     let mut omitted = 0;
     for notice in findings.iter().filter(|finding| finding.severity > Severity::Ok) {
@@ -178,6 +182,7 @@ fn render_notices(findings: &[Finding], color: bool, width: usize, max_lines: us
             omitted += 1
         }
     }
+
     let more = if omitted > 0 {
         format!(" and {}", format_count(omitted, "more notice"))
     } else {
@@ -322,12 +327,14 @@ mod tests {
             "fault: disk is Outdated".to_owned();
         report.node_mut("node4").disks.as_mut().unwrap()[0].damaged = true;
         report.node_mut("node7").mounts[0].mounted = Some(false);
+
         let master = report.master_report_mut();
         master.sessions.remove(1);
         master.sessions[1].connections = 0;
         master.metaloggers.remove(1);
         master.chunks.all.missing = 3;
         master.chunks.all.endangered = 12_345;
+
         let server = &mut master.chunkservers[2];
         server.connected = false;
         server.version = None;
@@ -347,6 +354,7 @@ mod tests {
             version: 10_120,
             degraded: vec!["the last change is not in it".to_owned()],
         };
+
         let switchover = LastSwitchover {
             time: "2026-11-21T04:05:06Z".to_owned(),
             run: "r".to_owned(),
@@ -356,6 +364,7 @@ mod tests {
             gap_ms: Some(5240),
             total_ms: 17_300,
         };
+
         let drill = crate::fact::journal::LastDrill {
             time: "2026-11-10T04:05:06Z".to_owned(),
             run: "d".to_owned(),
@@ -377,6 +386,7 @@ mod tests {
             Some(moosefs::protocol::DiskError { chunk: 77, time: 1_795_346_800 });
         report.node_mut("node1").metalogger_copy.as_mut().unwrap().next_change = Some(10_000);
         report.node_mut("node1").metalogger_copy.as_mut().unwrap().change_age = Some(700);
+
         let master = report.master_report_mut();
         master.sessions[1].expires = 85_000;
         let table = &mut master.chunks.table;
@@ -387,6 +397,7 @@ mod tests {
         table[0][2] = 9;
         table[10][10] = 1;
         master.chunks.progress.disconnecting = true;
+
         let bound = QuotaUsage { used: 70, soft: Some(50), hard: Some(100) };
         let none = QuotaUsage { used: 7_000_000, soft: None, hard: None };
         let size = QuotaUsage { used: 7_000_000, soft: None, hard: Some(9_000_000) };
@@ -404,6 +415,7 @@ mod tests {
                 real_size: none,
             },
         }]);
+
         let words = vec!["currently unavailable chunk 000000000000004D".to_owned()];
         master.optional_stats.check_loop = Some(FileCheckLoop {
             started: Some(1_795_346_000),
@@ -424,6 +436,7 @@ mod tests {
             deleted: 0,
             left_undone: Some(5),
         });
+
         let chunk = |chunk| MissingChunk { chunk, inode: 12, index: 0 };
         master.optional_stats.missing =
             Some(MissingChunks { listed: 7, first: (77..84).map(chunk).collect() });
@@ -453,6 +466,7 @@ mod tests {
             switchover_sources: looked_for_switchovers,
             ..OperationRecords::default()
         });
+
         let text = render_within_width(&report, 80, true);
         assert!(
             text.contains(
@@ -543,6 +557,7 @@ mod tests {
         findings.retain(|finding| is_shown(&finding.subject));
         findings.dedup_by_key(|finding| finding.rule);
         insta::assert_snapshot!("json_healthy", format!("{:#}", status_json(&report, &findings)));
+
         // Cover what a healthy cluster lacks: a finding with an id, and a temporary maintenance.
         let mut ill = unhealthy_report();
         ill.nodes.truncate(1);
@@ -595,6 +610,7 @@ mod tests {
             health_headline(&evaluate_health(&unhealthy_report())),
             "NOT HEALTHY (4 critical, 9 warnings, 1 notice)"
         );
+
         let mut stopped = healthy_report();
         for node in ["node1", "node2"] {
             let agent = stopped.node_mut(node).agent.as_mut().unwrap();
@@ -602,6 +618,7 @@ mod tests {
             agent.note = "stopped on purpose: new rack".to_owned();
             agent.unhealthy_reason = Some(agent_status::UnhealthyReason::StoppedByOperator);
         }
+
         assert!(
             health_headline(&evaluate_health(&stopped))
                 .ends_with(": stopped on purpose, `mfsctl start` starts it"),
@@ -636,6 +653,7 @@ mod tests {
                 "{text}"
             );
         }
+
         let expected = json!({
             "node": "node2",
             "warm": true,
@@ -645,6 +663,7 @@ mod tests {
             "expected_downtime_ms": 6_000,
         });
         assert_eq!(status_json(&report, &[])["warm_standby"], expected);
+
         report.agent_mut("node2").healthy = false;
         assert!(
             !render_at_80_columns(&report).contains("expected downtime"),

@@ -22,6 +22,7 @@ pub fn render_switchover_timings(timings: &SwitchoverTimings, color: bool) -> St
             ]
         })
         .collect();
+
     let mut out = table::render_table("Timings", &["node", "step", "at", "took"], &rows, color);
     let gap = timings.gap_ms.map_or_else(|| "not measured".to_owned(), format_ms_as_seconds);
     out.push_str(&format!(

@@ -88,6 +88,7 @@ fn build_table(
     if let Some(width) = width {
         table.set_width(width);
     }
+
     table.set_header(
         headers.iter().map(|h| comfy_table::Cell::new(h).add_attribute(Attribute::Bold)),
     );
@@ -102,6 +103,7 @@ fn build_table(
                     .collect::<Vec<_>>()
                     .join("\n"),
             );
+
             match tone {
                 CellTone::Plain => cell,
                 CellTone::Good => cell.fg(Color::Green),

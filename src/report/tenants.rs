@@ -34,6 +34,7 @@ fn tenant_cells(status: &TenantStatus) -> Vec<TableCell> {
         ),
         (exported, _) => flag_cell(exported, "with a password", "MISSING"),
     };
+
     let mounts: Vec<String> =
         status.mounts.iter().map(|m| format!("{}: {}", m.host_label(), m.state.label())).collect();
     let tone = if status.mounts.iter().all(|m| m.state == ClientMountState::Healthy) {
@@ -113,10 +114,12 @@ mod tests {
             expects_password: false,
             mounts: Vec::new(),
         };
+
         let text = render_tenant_list(std::slice::from_ref(&status), false, Some(140));
         for part in ["there", "1 instead of 2", "1 GiB", "MISSING"] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
+
         let without = render_tenant_list(
             &[TenantStatus { quota: Some(0), ..status.clone() }],
             false,

@@ -194,6 +194,7 @@ pub fn aggregate_by_tenant(clients: &[ClientUsage]) -> Vec<ClientUsage> {
             .for_each(|(kind, rate)| *sum.operations.entry(kind.clone()).or_default() += rate);
         sum.programs.extend(client.programs.iter().cloned());
     }
+
     let mut tenants: Vec<ClientUsage> = tenants.into_values().collect();
     tenants.sort_by(|a, b| b.master_work_percent.total_cmp(&a.master_work_percent));
     tenants
@@ -216,6 +217,7 @@ pub fn summary_lines(usage: &ClusterUsage) -> Vec<String> {
         let deleted = counted(master.deleted_last_minute);
         lines.push(format!("Chunks in the last minute: {copied} replicated, {deleted} deleted"));
     }
+
     lines.push(match &usage.resync {
         Some(sync) => format!(
             "Between the masters: resync from {}, {:.0} % done, {}/s, {:.0} % of its outgoing \
@@ -292,6 +294,7 @@ mod tests {
                 tenant: tenant.map(str::to_owned),
                 ..ClientUsage::default()
             };
+
         let slower = Some(DiskSlowdown {
             operation: "fsync".to_owned(),
             factor: 75.0,

@@ -63,6 +63,7 @@ mod tests {
                 }
                 _ => None,
             };
+
             let result = if view.reachable {
                 Ok(view.clone())
             } else {
@@ -133,6 +134,7 @@ mod tests {
              <rect width=\"100%\" height=\"100%\" rx=\"6\" fill=\"#1e1e1e\"/>\n"
         );
         let screen = draw_to_backend(model, width, height, true);
+
         for (row, cells) in screen.buffer().content.chunks(usize::from(width)).enumerate() {
             let mut at = 0;
             let top = 10 + usize::from(line) * row;
@@ -148,6 +150,7 @@ mod tests {
                     Color::Cyan => "#56b6c2",
                     _ => "#dcdcdc",
                 };
+
                 if modifier.contains(Modifier::REVERSED) {
                     svg += &format!(
                         "<rect x=\"{x:.1}\" y=\"{top}\" width=\"{length:.1}\" height=\"{line}\" \
@@ -155,10 +158,12 @@ mod tests {
                     );
                     fill = "#1e1e1e";
                 }
+
                 let text: String = run.iter().map(ratatui::buffer::Cell::symbol).collect();
                 if text.trim().is_empty() {
                     continue;
                 }
+
                 let text = text.replace('&', "&amp;").replace('<', "&lt;");
                 let bold =
                     if modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
@@ -250,6 +255,7 @@ mod tests {
             (model.stale_view_age("node5"), model.stale_view_age("node1")),
             (Some(33), None)
         );
+
         let of = |rule: &str, subject: &str| {
             model
                 .findings
@@ -261,6 +267,7 @@ mod tests {
                 && of("node-reachable", "node2")
                 && of("chunkserver-connected", "node5")
         );
+
         // The health checks use the current state, whereas the display keeps the last known one.
         assert!(model.report.nodes[4].disks.is_none() && model.displayed.nodes[4].disks.is_some());
         insta::assert_snapshot!("node_down_80x24", screen_text(&model, 80, 24));
@@ -356,10 +363,12 @@ mod tests {
             press_keys(&mut model, &[KeyAction::Next]);
             round.push(model.focus);
         }
+
         assert_eq!((round[0], round[7]), (DashboardPane::Pair, DashboardPane::Pair));
         assert!(DashboardPane::ALL.iter().all(|p| round.contains(p)));
         press_keys(&mut model, &[KeyAction::Previous]);
         assert_eq!(model.focus, DashboardPane::Findings);
+
         for (key, pane) in [
             (KeyAction::Down, DashboardPane::Findings),
             (KeyAction::Up, DashboardPane::Chunkservers),
@@ -387,25 +396,30 @@ mod tests {
             &[KeyAction::RowDown, KeyAction::RowDown, KeyAction::RowDown, KeyAction::RowDown],
         );
         assert_eq!(model.cursor[DashboardPane::Chunkservers.index()], 2);
+
         press_keys(&mut model, &[KeyAction::Top, KeyAction::Sort]);
         assert_eq!(
             panes::pane_row_nodes(&model, DashboardPane::Chunkservers),
             ["node5", "node3", "node4"]
         );
         assert!(screen_text(&model, 80, 24).contains("Chunkservers, by used"));
+
         press_keys(&mut model, &[KeyAction::Open]);
         assert_eq!(model.detail.as_ref().map(|o| o.node.as_str()), Some("node5"));
         insta::assert_snapshot!("open_node5_80x24", screen_text(&model, 80, 24));
         press_keys(&mut model, &[KeyAction::Bottom]);
+
         let scroll = model.detail.as_ref().unwrap().scroll;
         assert!(
             scroll > 10 && detail::render_detail_lines(&model, "node5").len() == scroll + 1,
             "{scroll}"
         );
+
         press_keys(&mut model, &[KeyAction::Next]);
         assert_eq!(model.detail.as_ref().map(|o| (o.node.as_str(), o.scroll)), Some(("node6", 0)));
         press_keys(&mut model, &[KeyAction::Back]);
         assert_eq!((model.detail.is_none(), model.focus), (true, DashboardPane::Chunkservers));
+
         press_keys(&mut model, &[KeyAction::Sort, KeyAction::Sort, KeyAction::Sort]);
         assert_eq!(model.sort[DashboardPane::Chunkservers.index()], 0);
     }
@@ -442,17 +456,20 @@ mod tests {
         assert_eq!(press_keys(&mut model, &[KeyAction::Refresh]), DashboardEffect::Refresh);
         assert_eq!(press_keys(&mut model, &[KeyAction::Quit]), DashboardEffect::Quit);
         assert_eq!(press_keys(&mut model, &[KeyAction::Pause]), DashboardEffect::Pause(true));
+
         let samples = model.operation_samples.len();
         update_dashboard(&mut model, DashboardMessage::Clock(NOW + 50.0));
         assert_eq!(model.operation_samples.len(), samples);
         assert!(screen_text(&model, 80, 24).contains("PAUSED"));
         assert_eq!(press_keys(&mut model, &[KeyAction::Pause]), DashboardEffect::Pause(false));
+
         press_keys(&mut model, &[KeyAction::Help]);
         assert!(screen_text(&model, 80, 24).contains("Shift-Tab"));
         // While the help is open, navigation keys are ignored, but quitting still works.
         press_keys(&mut model, &[KeyAction::Next, KeyAction::Open]);
         assert_eq!((model.focus, model.detail.is_none()), (DashboardPane::Pair, true));
         assert_eq!(press_keys(&mut model, &[KeyAction::Quit]), DashboardEffect::Quit);
+
         press_keys(&mut model, &[KeyAction::Back]);
         assert!(!model.help_open);
     }
@@ -502,6 +519,7 @@ mod tests {
                 assert_eq!(screen_text(model, width, height).lines().count(), usize::from(height));
             }
         };
+
         for model in &models {
             fits(model);
             for pane in DashboardPane::ALL {
@@ -564,6 +582,7 @@ mod tests {
         ] {
             assert_eq!(plain(code), Some(meaning), "{code:?}");
         }
+
         assert_eq!(
             map_key_event(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)),
             Some(KeyAction::Quit)

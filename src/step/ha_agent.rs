@@ -55,11 +55,13 @@ pub(in crate::step) fn refuse_unrequested_upgrade(
     else {
         return Ok(());
     };
+
     if parse_package_version(installed)
         .is_none_or(|new_version| can_read_metadata_of(last_served, new_version))
     {
         return Ok(());
     }
+
     let new_version = upstream_version(installed);
     Err(StepRefusal {
         found: format!(

@@ -89,6 +89,7 @@ mod tests {
                 action.guards.iter().any(|guard| guard.argv.last().unwrap() == ROLLED_BACK_MARKER),
                 "{step}"
             );
+
             world.facts_mut("node1").ha_agent.is_disk_rolled_back = true;
             assert_eq!(
                 expect_refusal(&world.plan("node1", step_planner(step))).fix,

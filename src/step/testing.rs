@@ -72,6 +72,7 @@ pub fn unprovisioned_facts(cluster: &Cluster, node: &Node) -> HostFacts {
     for path in layout::managed_files(cluster, node) {
         facts.files.insert(path, FileFact::Missing);
     }
+
     let meta = FileAttributes { mode: 0o644, owner: "root".into(), group: "root".into() };
     facts
         .files
@@ -366,6 +367,7 @@ impl StepFixture {
             {
                 self.facts_mut(node).witness.vote = StoredVote::Free;
             }
+
             if let Some(write) = action.file() {
                 let meta = FileAttributes {
                     mode: write.mode,
@@ -491,6 +493,7 @@ fn render_action(action: &HostAction) -> String {
             remote::shell::shell_join(&guard.argv)
         );
     }
+
     match &action.kind {
         ActionKind::Run(run) => {
             text += &format!("    run ({} s", run.timeout.as_secs());
@@ -515,6 +518,7 @@ fn render_action(action: &HostAction) -> String {
             }
         }
     }
+
     if !action.cleared_markers.is_empty() {
         text += &format!("    clears {:?}\n", action.cleared_markers);
     }

@@ -70,16 +70,19 @@ pub fn discover_machine(
         ],
         SURVEY_TIMEOUT,
     )?;
+
     let system = system::parse_system(output_text(&outputs, "system")).map_err(with_node_name)?;
     let disks = disk::parse_disks(output_text(&outputs, "disks")).map_err(with_node_name)?;
     let network =
         network::parse_network(output_text(&outputs, "network")).map_err(with_node_name)?;
     let mut place = network_location::parse_network_location(output_text(&outputs, "place"))
         .map_err(with_node_name)?;
+
     // A bridge through which the login arrived is not internal, whatever its ports look like.
     place.host_only_bridges.retain(|bridge| {
         place.ssh_address.and_then(|address| network.interface_of(address)) != Some(bridge.as_str())
     });
+
     let paths: Vec<String> = disks.iter().map(|d| d.path.clone()).collect();
     let outputs =
         run_probes(node, transport, &[block::block_device_probe(&paths, true)], SURVEY_TIMEOUT)?;
@@ -124,6 +127,7 @@ fn describe_disk_usage(blocks: &BlockDeviceFacts, path: &str) -> Vec<String> {
         };
         return vec![reason.to_owned()];
     };
+
     let tree = blocks.device_tree(&probe.path);
     let mounted: Vec<&str> =
         tree.iter().map(|d| d.mountpoint.as_str()).filter(|m| !m.is_empty()).collect();
@@ -131,6 +135,7 @@ fn describe_disk_usage(blocks: &BlockDeviceFacts, path: &str) -> Vec<String> {
     if !mounted.is_empty() {
         usage.push(format!("in use: {}", mounted.join(", ")));
     }
+
     usage.extend(probe.users.iter().map(|user| format!("in use: {user}")));
     let volumes = tree
         .iter()
@@ -206,6 +211,7 @@ mod tests {
                     disk /dev/sdb\n\
                     status 2\n\
                     place 0 8\n";
+
         let blocks = block::parse_block_devices(text).unwrap();
         assert_eq!(
             describe_disk_usage(&blocks, "/dev/sda"),
@@ -220,6 +226,7 @@ mod tests {
             )[0]
             .contains("does not answer")
         );
+
         let empty = |model: &str| {
             let disk = DiscoveredDisk {
                 path: "/dev/sdb".to_owned(),
@@ -252,6 +259,7 @@ mod tests {
             };
             inspect_disk(&block::parse_block_devices(&text).unwrap(), disk).usage.join("; ")
         };
+
         assert_eq!(describe(DiskOrigin::Local, "", ""), "");
         assert!(
             describe(DiskOrigin::Virtual, "", "").contains("guest")
@@ -262,6 +270,7 @@ mod tests {
             "in use: kvm (pid 7) has it open"
         );
         assert_eq!(describe(DiskOrigin::Local, "", "/dev/sdb data raw data\n"), "raw data");
+
         let mapping = "NAME=\"vault\" KNAME=\"dm-0\" PKNAME=\"sdb\" TYPE=\"crypt\"\n";
         assert_eq!(describe(DiskOrigin::Local, mapping, ""), "in use: vault (crypt)");
     }

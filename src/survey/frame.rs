@@ -60,6 +60,7 @@ pub fn split_outputs(
         else {
             return Err(format!("no end marker after {name}"));
         };
+
         let (status, after) = after.split_once('\n').ok_or("a marker line is truncated")?;
         let status = status.parse().map_err(|_| format!("no exit status after {name}"))?;
         let text = if binary_probes.contains(&name) {
@@ -112,6 +113,7 @@ mod tests {
             ("bytes", "printf 'ü\\377\\0'"),
             ("backslashes", "by='CORP\\nina, \\\\nas\\cold'; echo \"hold-by $by\""),
         ]);
+
         assert_eq!(outputs["empty"], ProbeOutput { text: String::new(), status: 0 });
         assert_eq!(outputs["no-newline"].text, "abc");
         assert_eq!(outputs["lines"], ProbeOutput { text: "a\n\nb\n".to_owned(), status: 7 });

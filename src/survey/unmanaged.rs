@@ -26,6 +26,7 @@ pub fn survey_unmanaged_machine(
         ]
         .concat(),
     ));
+
     let packages = package::package_probe(&names(&unmanaged::PACKAGES));
     let daemons = [unmanaged::discovery_probe(), unmanaged::replication_probe(), units, packages];
     let probes = [
@@ -40,6 +41,7 @@ pub fn survey_unmanaged_machine(
         &daemons,
     ]
     .concat();
+
     let outputs = run_probes(node, transport, &probes, SURVEY_TIMEOUT)?;
     let running =
         unmanaged::parse_discovery(output_text(&outputs, "handmade")).map_err(with_node_name)?;

@@ -67,6 +67,7 @@ pub fn create_backup(
              file system"
         ));
     }
+
     let mut operation = Operation::new(context, cluster)?;
     operation.journal_start_best_effort()?;
     let outcome = download_and_store(request, &mut operation, &store, selection);
@@ -76,6 +77,7 @@ pub fn create_backup(
         Err(_) if operation.interrupt.is_requested() => RunResult::Interrupted,
         Err(_) => RunResult::Failed,
     };
+
     operation.journal_end_as(result, &std::collections::BTreeMap::new());
     let (path, manifest) = outcome?;
     let mut problems = manifest.degraded.clone();
@@ -86,6 +88,7 @@ pub fn create_backup(
             problems.push(format!("an older backup could not be removed: {error}"));
             Vec::new()
         });
+
     if path.canonicalize().is_ok_and(|path| {
         mounts.is_some_and(|mounts| is_on_cluster_file_system(cluster, &mounts, &path))
     }) {
@@ -197,6 +200,7 @@ fn download_and_store<'a>(
         }
         Ok(())
     };
+
     let mut connect = || connector.connect(&ssh_target(node)).map_err(|e| e.to_string());
     let downloaded =
         download::download_metadata(&mut connect, &spec, store, free_bytes, &mut progress);
@@ -206,6 +210,7 @@ fn download_and_store<'a>(
             "stopped by the operator; no backup was kept",
         ));
     }
+
     let (partial, mut copy) = downloaded.map_err(|reason| {
         Error::failed(format!("{}: no backup: {reason}", node.name)).hint(
             "the earlier backups are unchanged; run it again, or copy from another source with \
@@ -213,6 +218,7 @@ fn download_and_store<'a>(
         )
     })?;
     copy.degraded.splice(0..0, warnings);
+
     let manifest = BackupManifest::new(&cluster.name, &node.name, role, spec, copy, moosefs);
     let path = store.finish_backup(partial, &manifest).map_err(convert_archive_error)?;
     let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
@@ -312,6 +318,7 @@ mod tests {
         let mut world = StepFixture::new();
         let mut master = crate::health::testing::healthy_master_report();
         world.add_process("node1", "mfsmaster");
+
         // Returns the GiB needed for a backup with 40 GiB of metadata, given the memory and the
         // metadata size of the active master.
         let mut needed = |memory: u64, stored: u64| {
@@ -329,6 +336,7 @@ mod tests {
             ) - (512 << 20))
                 >> 30
         };
+
         assert_eq!((needed(60, 40), needed(0, 40)), (60, 120));
         assert_eq!((needed(2, 1), needed(60, 1)), (80, 120), "most files were deleted since");
         assert_eq!(
@@ -348,6 +356,7 @@ mod tests {
         };
         let root = "/dev/sda1 / ext4 rw 0 0\n";
         let all = &format!("{root}nas:/b /backup nfs4 rw 0 0\n/dev/sdd1 /srv/own xfs rw 0 0\n");
+
         for path in ["/backup", "/backup/mfs"] {
             assert_eq!(
                 (missing(root, path).as_deref(), missing(all, path)),
@@ -355,6 +364,7 @@ mod tests {
                 "{path}"
             );
         }
+
         for path in ["/var/backup/mfs", "/srv/own/mfs", "/usb/mfs"] {
             assert_eq!(missing(all, path), None, "{path}");
         }
@@ -375,6 +385,7 @@ mod tests {
              ---\n\
              ---\n"
         );
+
         let mounts = mount::parse_mounts(&table).unwrap();
         let inside = |path: &str| is_on_cluster_file_system(&cluster, &mounts, Path::new(path));
         assert!(inside("/mnt/mfs/backup/prod-1") && inside("/mnt/b/prod-1"));

@@ -38,6 +38,7 @@ pub fn print_preview(
             &operation.masker,
         )));
     }
+
     if !checks.is_empty() {
         report::print_data(&report::preflight::render_preflight_results(
             "Preflight checks",
@@ -172,6 +173,7 @@ pub fn ensure_no_downgrade(
     if newer.is_empty() || plans.iter().all(|plan| plan.is_empty()) {
         return Ok(());
     }
+
     let journal = operation
         .cluster
         .nodes_with_role(NodeRole::Master)
@@ -256,6 +258,7 @@ pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Opti
     // `moosefs.auth`.
     const SECRET_PREFIXES: [&str; 5] =
         ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
+
     let resource = drbd_resource_file(cluster);
     // Other files also get new secrets when an entry is merely added to them.
     let is_relevant = |path: &str| {
@@ -275,6 +278,7 @@ pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Opti
             write.secrets.iter().any(|secret| !before.contains(secret.expose()))
         })
     };
+
     let names: Vec<&str> = plan
         .hosts
         .iter()

@@ -76,6 +76,7 @@ fn check_copy_loss(
             .filter(|s| Some((s.address, s.port)) == endpoint)
             .for_each(|s| s.labels.clone_from(labels));
     }
+
     let classes = master.optional_stats.classes.as_deref().unwrap_or_default();
     let mut losses =
         copy_loss::losses_from_chunkserver_change(classes, &master.chunkservers, &servers);
@@ -157,11 +158,13 @@ mod tests {
             planned_label_changes(&[&plan_chunkservers(&world)]).is_empty(),
             "a new file takes no label away"
         );
+
         world.set_file("node3", CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nLABELS = A, s\n", 0o640);
         assert_eq!(
             planned_label_changes(&[&plan_chunkservers(&world)]),
             [("node3", String::new())].into()
         );
+
         world.node_mut("node3").chunkserver.insert("LABELS".into(), "S,A".into());
         assert!(planned_label_changes(&[&plan_chunkservers(&world)]).is_empty());
         world.node_mut("node3").chunkserver.insert("LABELS".into(), "A".into());
@@ -169,16 +172,19 @@ mod tests {
         let labels = planned_label_changes(&[&plan]);
         let mut master = healthy_master_report();
         master.chunkservers[0].labels = "AS".to_owned();
+
         let class = StorageClass {
             files: 7,
             ..StorageClass::new("rooms", ChunkPlacement::parse("A,S").unwrap())
         };
         master.optional_stats.classes.as_mut().unwrap().push(class);
+
         let answer = check_copy_loss(&world.cluster, &master, &labels, &[]);
         let lost = "rooms: 1 instead of 2 replicas on chunkservers with its labels, missing: S (7 \
                     files)";
         assert_eq!((answer.passed, answer.measured.as_str()), (false, lost));
         assert!(check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed);
+
         master.chunkservers[0].labels.clear();
         assert!(
             !check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed,

@@ -41,6 +41,7 @@ pub fn query_master(
             Err(reason) => reasons.push(format!("{address}:{port}: {reason}")),
         }
     }
+
     let message = reasons.join("; ");
     Err(if is_forwarding_forbidden {
         MasterQueryError::ForwardingForbidden(message)

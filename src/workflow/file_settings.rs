@@ -53,6 +53,7 @@ pub fn print_settings<T>(
         });
         responses.collect::<Result<Vec<_>>>()
     })?;
+
     if context.is_json() {
         let entry_json = |s: &SettingCount<T>| {
             json!({
@@ -73,6 +74,7 @@ pub fn print_settings<T>(
         );
         return Ok(());
     }
+
     let count = |n: u32| format::format_number(u64::from(n));
     let row = |path: &[u8], s: &SettingCount<T>| {
         [path::display_path(path), format_value(&s.value).1, count(s.files), count(s.directories)]
@@ -132,6 +134,7 @@ pub fn apply_to_paths(
             .map(|(path, entry)| apply(files, entry).map_err(|e| error_with_entry(path, entry, e)));
         changed.collect::<Result<Vec<_>>>()
     });
+
     let changed = files::finish_file_change(operation, result)?;
     if operation.context.is_json() {
         let list = paths.iter().zip(&changed).map(|(path, changed)| (path, json!(changed)));
@@ -149,6 +152,7 @@ pub fn apply_to_paths(
             ));
         }
     }
+
     match changed.iter().map(|c| u64::from(c.refused)).sum::<u64>() {
         0 => Ok(()),
         refused => Err(Error::new(

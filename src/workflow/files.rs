@@ -139,9 +139,11 @@ pub fn with_session<T>(
     if routes.is_empty() {
         return Err(missing_export_error(need));
     }
+
     let connector = fleet.connector();
     let host = cluster.vip.address.to_string();
     let mut reasons = Vec::new();
+
     // Connecting to a node that is down takes ten seconds each time. So connected nodes come first,
     // and if the first node is down, all others are tried in parallel.
     routes.sort_by_key(|route| fleet.slot(&route.node.name).transport().is_none());
@@ -159,6 +161,7 @@ pub fn with_session<T>(
         );
         routes.retain(|route| fleet.slot(&route.node.name).transport().is_some());
     }
+
     for route in routes {
         let node = route.node;
         let transport = fleet.slot(&node.name).connect(connector, node);
@@ -171,6 +174,7 @@ pub fn with_session<T>(
                 continue;
             }
         };
+
         match open_session(stream, need, &route) {
             Ok(mut files) => {
                 let result = work(&mut files);
@@ -180,6 +184,7 @@ pub fn with_session<T>(
             Err(reason) => reasons.push(format!("{}: {reason}", node.name)),
         }
     }
+
     Err(Error::failed(format!("no node could {}:\n  {}", need.description(), reasons.join("\n  ")))
         .hint("`mfsctl status` shows whether the master answers")
         .hint("`mfsctl provision` writes the inventory's exports on the masters"))
@@ -203,6 +208,7 @@ fn open_session<'a>(
                 _ => error.to_string(),
             },
         )?;
+
     if !need.is_met_by(files.rights()) {
         files.close();
         return Err("the master's export grants fewer permissions than the inventory's".to_owned());
@@ -230,6 +236,7 @@ pub fn query_master_time(operation: &mut Operation) -> Result<Zoned> {
             output.stdout_text().trim().parse::<i64>().ok()
         })
     };
+
     let seconds =
         master_clock_us.and_then(|us| i64::try_from(us / 1_000_000).ok()).or_else(node_clock);
     let now = seconds.and_then(|s| Timestamp::from_second(s).ok());
@@ -266,6 +273,7 @@ pub fn lookup_paths(
             Err(error) => return Err(error_with_path(path, error)),
         }
     }
+
     if missing.is_empty() {
         return Ok(entries);
     }
@@ -377,6 +385,7 @@ mod tests {
             fake.host(&node.name)
                 .serve_tcp(9421, |requests| respond_to_frames(requests, registration_reply));
         }
+
         let off = ["node6", "node7"];
         for node in off {
             fake.host(node).set_down(Some(RemoteError::Unreachable {
@@ -384,6 +393,7 @@ mod tests {
                 reason: "no route to host".to_owned(),
             }));
         }
+
         let mut fleet = Fleet::new(&cluster, &fake, 4);
         for _ in 0..3 {
             with_session(&cluster, &mut fleet, RequiredAccess::Write, |_| Ok(())).unwrap();

@@ -44,6 +44,7 @@ pub fn query_ha_reports_rechecking_quorum(
     if in_doubt.is_empty() {
         return reports;
     }
+
     let mut second_votes: BTreeMap<_, _> = query_votes(&in_doubt, fleet).into_iter().collect();
     for (node, report) in &mut reports {
         // A witness that responded either time counts as reachable. Without a second response the

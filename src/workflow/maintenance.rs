@@ -40,6 +40,7 @@ pub fn install_maintenance_expiry(
         snapshot.state.clone(),
     )
     .map_err(|e| e.message())?;
+
     let results = operation.run_plan(&job.plan);
     let mut reasons = Vec::new();
     for (node, stopped) in results.iter().filter_map(|(n, r)| r.stopped.as_ref().map(|s| (n, s))) {
@@ -48,6 +49,7 @@ pub fn install_maintenance_expiry(
         }
         reasons.push(format!("{node}: {}", stopped.reason));
     }
+
     if reasons.len() < results.len() {
         Ok(())
     } else {
@@ -107,6 +109,7 @@ pub fn start_maintenance(
             failed.join("; ")
         ));
     }
+
     if failed.is_empty() && succeeded > 1 {
         // If this fails on a master, that master ends the maintenance even if it was down in the
         // meantime, which is harmless.
@@ -156,6 +159,7 @@ fn switch_until_confirmed(
                 server.port,
             );
         }
+
         let response = master::send_chunkserver_command(
             cluster,
             &mut operation.fleet,
@@ -173,6 +177,7 @@ fn switch_until_confirmed(
                 temporary = enable && matches!(mode, Some(MaintenanceMode::Temporary(_)));
                 mode.is_some_and(|state| (state == MaintenanceMode::On) == enable)
             });
+
         let reason = match (&response, &confirmed) {
             (_, Ok(true)) => return Ok(()),
             (Ok(ChunkserverCommandStatus::NotFound), _) => {
@@ -237,6 +242,7 @@ mod tests {
                 vec![0]
             })
         });
+
         let mut operation = connected_fake_operation(fake);
         let master_report =
             master::fetch_master_report(operation.cluster, &mut operation.fleet).unwrap();
@@ -259,6 +265,7 @@ mod tests {
         super::start_maintenance(&mut operation, &server, Duration::from_secs(600), "disk swap")
             .unwrap();
         assert_eq!(*capture.lock().unwrap(), IN_MAINTENANCE);
+
         for name in ["node1", "node2"] {
             let commands = fake.host(name).commands();
             let first = &commands[0];
@@ -270,6 +277,7 @@ mod tests {
                 "{first}"
             );
         }
+
         end_maintenance(&mut operation, &server).unwrap();
         assert_eq!(*capture.lock().unwrap(), "healthy");
         assert!(fake.host("node2").commands().last().unwrap().contains("clear"));

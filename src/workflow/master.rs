@@ -128,6 +128,7 @@ fn try_connected_nodes<T>(
             Continue(reason) => reasons.push(format!("through {}: {reason}", node.name)),
         }
     }
+
     if reasons.is_empty() {
         Err("no node is connected".to_owned())
     } else {
@@ -151,6 +152,7 @@ mod tests {
             assert_eq!(request, [0, 0, 2, 12, 0, 0, 0, 7, 2, 172, 16, 0, 43, 0x24, 0xCE]);
             vec![0, 0, 2, 13, 0, 0, 0, 1, 0]
         });
+
         let mut operation = connected_fake_operation(&fake);
         assert_eq!(
             send_chunkserver_command(
@@ -163,6 +165,7 @@ mod tests {
             .unwrap(),
             ChunkserverCommandStatus::Done
         );
+
         let tcp = fake
             .host("node2")
             .history()
@@ -178,6 +181,7 @@ mod tests {
         for name in ["node1", "node2"] {
             fake.host(name).serve_tcp(9421, |_| Vec::new());
         }
+
         let mut operation = connected_fake_operation(&fake);
         assert!(
             send_chunkserver_command(

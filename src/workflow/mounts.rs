@@ -98,11 +98,13 @@ fn check_mounted_tenant_directories(
         .hint("run this again when `mfsctl status` shows that the master answers")
         .hint("`mfsctl provision --skip tenants` does the rest")
     })?;
+
     let Some((tenant, node, directory)) =
         tenants::find_renamed_tenant_directory(cluster, state, &sessions)
     else {
         return Ok(());
     };
+
     let name = &tenant.name;
     let expected = &tenant.folder;
     let directory = sanitize_line(directory);
@@ -151,6 +153,7 @@ mod tests {
             ..Tenant::default()
         };
         world.cluster.tenants.push(tenant);
+
         let check = |world: &StepFixture, mut operation: Operation| {
             check_mounted_tenant_directories(&world.cluster, &world.state, || {
                 query_client_sessions(&mut operation, &world.state)
@@ -165,6 +168,7 @@ mod tests {
                 error.message()
             );
         };
+
         let nodes = FakeConnector::new();
         check(&world, fake_operation(&nodes))
             .expect("a directory that nobody has mounted needs no master");
@@ -178,10 +182,12 @@ mod tests {
             0o644,
         );
         assert_refused(check(&world, fake_operation(&nodes)), "no master is known to be active");
+
         world.add_vip("node1");
         world.add_process("node1", "mfsmaster");
         assert_refused(check(&world, fake_operation(&nodes)), "node1: no connection");
         assert_refused(check(&world, connected_fake_operation(&nodes)), "172.16.0.47:9421");
+
         check_mounted_tenant_directories(&world.cluster, &world.state, || Ok(Vec::new()))
             .expect("no session uses another directory");
     }

@@ -49,6 +49,7 @@ pub fn examine_machines<T: Send>(
             .map(|w| w.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     });
+
     let mut results = Vec::new();
     let mut errors = Vec::new();
     for result in outcome {
@@ -57,6 +58,7 @@ pub fn examine_machines<T: Send>(
             Err(error) => errors.push(error),
         }
     }
+
     match errors.len() {
         0 => Ok(results),
         1 => Err(errors.remove(0)),

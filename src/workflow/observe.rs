@@ -86,6 +86,7 @@ fn with_slow_node_notice<T>(
                 }
             }
         });
+
         let result = work(&tracked);
         drop(working);
         result
@@ -125,6 +126,7 @@ pub fn observe_cluster(
             let (view, master_reply, facts) = unreachable(node, &reason);
             return (NodeView { unreachable_fix, ..view }, master_reply, facts);
         }
+
         semaphore.with_permit(|| {
             let begin = Instant::now();
             let observation = match slot.transport() {
@@ -181,6 +183,7 @@ pub fn observe_node(
             return (view, None, Err(reason));
         }
     };
+
     let mut view = NodeView::from_facts(cluster, node, &facts, sent, unix_time_now());
     let mut master_reply = None;
     if node.has_role(NodeRole::Master)
@@ -193,6 +196,7 @@ pub fn observe_node(
             if view.vip_present == Some(true) { &candidates[..] } else { &candidates[1..] };
         master_reply = Some(query_master(cluster, addresses, transport));
     }
+
     if node.has_role(NodeRole::Chunkserver) && view.chunkserver_running != Some(false) {
         match query_chunkserver_disks(node, transport) {
             Ok(disks) => {
@@ -224,6 +228,7 @@ fn query_master_from_other_nodes(
             cluster.vip.address
         ));
     }
+
     // A failed tunnel may break the SSH connection, and a master's connection holds the operator
     // lock. So a master is used only if no other node is reachable.
     let reachable = |of: Vec<&NodeView>| {
@@ -233,6 +238,7 @@ fn query_master_from_other_nodes(
             .take(MAX_FALLBACK_NODES)
             .collect()
     };
+
     let candidates: BTreeSet<String> = Some(reachable(others))
         .filter(|some: &BTreeSet<_>| !some.is_empty())
         .unwrap_or_else(|| reachable(masters));
@@ -250,6 +256,7 @@ fn query_master_from_other_nodes(
         }
         reply
     });
+
     for (through, response) in reply {
         match response {
             Ok((address, report)) => {
@@ -380,6 +387,7 @@ mod tests {
                 prefix: 32,
             });
         }
+
         if node.has_role(NodeRole::Chunkserver) {
             facts.moosefs.processes.push(DaemonProcess {
                 pid: 7,
@@ -417,6 +425,7 @@ mod tests {
             reason: "no route".to_owned(),
         }));
         fake.host("node3").on_command("reset", FakeReply::lose_connection());
+
         let observe_then_reset = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
             let _ = transport.run(&CommandRequest::new(["reset"]));
             reference_facts(cluster, node, transport)
@@ -436,12 +445,14 @@ mod tests {
         for node in ["node3", "node4", "node5"] {
             fake.host(node).serve_tcp(9422, serve_healthy_capture);
         }
+
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
         let MasterQueryResult::Answered { through, address, report: master_report } =
             &report.master
         else {
             unreachable!("{}", master_silence_reason(&report))
         };
+
         assert_eq!((through.as_str(), *address), ("node1", cluster.vip.address));
         assert_eq!(master_report.chunkservers.len(), 3);
         assert_eq!(tcp_calls(&fake, "node1"), [("172.16.0.47".to_owned(), 9421)]);
@@ -512,12 +523,14 @@ mod tests {
                 RemoteError::Unreachable { node: node.into(), reason: "no route to host".into() };
             fake.host(node).set_down(Some(error));
         }
+
         // The first node has no route to the virtual IP, which says nothing about the master.
         fake.host("node4").serve_tcp(9421, serve_healthy_capture);
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
         let MasterQueryResult::Answered { through, .. } = &report.master else {
             unreachable!("{}", master_silence_reason(&report))
         };
+
         assert_eq!(through, "node4");
         assert_eq!(tcp_calls(&fake, "node3").iter().filter(|(_, port)| *port == 9421).count(), 1);
         assert_eq!(
@@ -545,6 +558,7 @@ mod tests {
             "{}",
             master_silence_reason(&report)
         );
+
         for node in &cluster.nodes {
             assert!(
                 !tcp_calls(&fake, &node.name).iter().any(|(_, port)| *port == 9421),
@@ -552,6 +566,7 @@ mod tests {
                 node.name
             );
         }
+
         // A master that runs without the virtual IP is queried at its own address.
         let alone = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
             nowhere(cluster, node, transport).map(|mut facts| {
@@ -580,9 +595,11 @@ mod tests {
                 reason: "down".into(),
             }));
         }
+
         let report = collect_cluster_report(&cluster, &fake, 2, &reference_facts);
         assert_eq!(master_silence_reason(&report), "no node could be reached");
         assert!(report.nodes.iter().all(|n| !n.reachable));
+
         // The report can still be rendered.
         let _ = crate::report::status::render_status(
             &report,
@@ -631,6 +648,7 @@ mod tests {
             fingerprint: "SHA256:x".into(),
             known_hosts,
         };
+
         fake.host("node5").set_down(Some(changed));
         let report =
             collect_cluster_report(&cluster, &fake, 8, &|cluster, node, transport| match node
@@ -640,6 +658,7 @@ mod tests {
                 "node6" => Err("node6: the output of the survey is malformed".to_owned()),
                 _ => reference_facts(cluster, node, transport),
             });
+
         let fix = |name: &str| {
             evaluate_health(&report)
                 .into_iter()

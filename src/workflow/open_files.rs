@@ -15,6 +15,7 @@ pub fn mark_idle_clients(fleet: &mut Fleet, report: &mut ClusterReport, nodes: &
     let clients = report
         .with_role(NodeRole::Client)
         .filter(|view| view.reachable && nodes.contains(&view.name));
+
     // The probe sees neither a mount that was detached lazily, nor a program that uses MooseFS
     // without a mount.
     let clients = clients.filter(|view| {

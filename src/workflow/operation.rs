@@ -252,6 +252,7 @@ impl<'a> Operation<'a> {
             )
             .hint(no_terminal_hint));
         }
+
         report::print_message(&self.format_prompt(description, instruction));
         let timeout = if self.locked_masters.is_empty() { Duration::MAX } else { PROMPT_TIMEOUT };
         let read = || {
@@ -339,6 +340,7 @@ impl<'a> Operation<'a> {
                     }
                 });
             }
+
             tracing::debug!(target: "check", until = condition, state = reason, "waiting");
             self.monitor.show_waiting(condition, &reason);
             if let Err(error) = self.keep_alive() {
@@ -452,6 +454,7 @@ mod tests {
             operation.journal_path = dir.path().join("history.jsonl");
             operation.run_id = result.as_str().to_owned();
             operation.journal_start().unwrap();
+
             let receipt = SwitchoverTimings { total_ms, ..SwitchoverTimings::default() };
             operation.record_end(&RunRecord {
                 receipt: Some(&receipt),
@@ -509,6 +512,7 @@ mod tests {
                 if polls == 3 { Ok(()) } else { Err("9 under goal".to_owned()) }
             })
         };
+
         assert_eq!(ended(3), Ok(()));
         assert_eq!(
             ended(0).unwrap_err(),

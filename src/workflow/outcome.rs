@@ -124,6 +124,7 @@ fn evaluate_results(
     if operation.interrupt.is_requested() {
         return Err(interrupted_error());
     }
+
     let seconds = operation.elapsed_seconds();
     if stopped.is_empty() {
         let done: usize = results.values().map(|r| r.done.len()).sum();
@@ -141,6 +142,7 @@ fn evaluate_results(
             }
         }]);
     }
+
     let refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused)
         && results.values().all(|r| r.done.is_empty());
     let kind = if refused { ErrorKind::Refused } else { ErrorKind::Incomplete };

@@ -68,6 +68,7 @@ impl RequirementReport {
                 Err(reason) => unmet.push(probe_failure(&name, &reason)),
             }
         }
+
         unmet.extend(requirements::check_clocks(&clock_offsets));
         let [ports, postponed_ports] = ports_to_try(cluster, state, plan);
         unmet.extend(try_ports(operation, &ports));
@@ -97,6 +98,7 @@ impl RequirementReport {
         if blocking.is_empty() {
             return Ok(());
         }
+
         let reasons: Vec<String> =
             blocking.iter().map(|unmet| format!("{}: {}", unmet.node, unmet.found)).collect();
         let flags: BTreeSet<String> =
@@ -162,6 +164,7 @@ fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> 
     let new = nodes_with_work("packages");
     let opening = nodes_with_work("firewall");
     let [mut before, mut after] = [PortsBySource::new(), PortsBySource::new()];
+
     for source in cluster.nodes.iter().filter(|node| facts_of(state, &node.name).is_some()) {
         for (target, port) in requirements::port_destinations(cluster, source) {
             let Some(facts) = facts_of(state, &target.name) else { continue };
@@ -195,6 +198,7 @@ fn try_ports(operation: &mut Operation, ports: &PortsBySource) -> Vec<UnmetRequi
             )?;
             Ok(requirements::check_ports(node, &attempts))
         });
+
     answers
         .into_iter()
         .filter_map(|(name, answer)| {

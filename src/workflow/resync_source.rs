@@ -39,6 +39,7 @@ pub fn check_resync_source(
     let Some((replaced, survivor)) = find_replaced_and_survivor(cluster, state, plan) else {
         return Ok(None);
     };
+
     let votes = query_witness_votes(operation, survivor).unwrap_or_default();
     let facts = facts_of(state, &survivor.name);
     let drbd = facts.and_then(|f| f.drbd.resource(cluster));
@@ -70,6 +71,7 @@ pub fn check_resync_source(
             Ok(assessment) => assessment.loss,
             Err((reason, _)) => format!("not known, because {reason}"),
         };
+
     let warning = format!(
         "{replaced} receives the metadata of {survivor}, which becomes authoritative, and mfsctl \
          cannot tell whether {replaced} had newer metadata (`mfsctl restore-meta --list` shows \
@@ -110,11 +112,13 @@ pub fn query_witness_votes(operation: &mut Operation, node: &Node) -> Result<Wit
     );
     let output = result.ok_or_else(|| Error::failed(format!("{}: no connection", node.name)))??;
     let votes = WitnessVoteCounts::parse(&output.stdout_text(), &node.name);
+
     // A failed or empty query is not a result. Only the inventory determines that a cluster has no
     // witnesses.
     if output.success() && votes.total >= operation.cluster.ha.witnesses.len().min(1) {
         return Ok(votes);
     }
+
     let stderr = operation.masker.mask(output.stderr_text().trim());
     Err(Error::new(
         ErrorKind::Refused,

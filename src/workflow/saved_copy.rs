@@ -61,6 +61,7 @@ pub fn parse_saved_copy(text: &str) -> Option<SavedMetadataCopy> {
         }
         files.push((name.to_owned(), bytes, sum.to_owned()));
     }
+
     let name_of_dir = dir.rsplit('/').next()?;
     (dir.starts_with('/') && is_safe_name(name_of_dir) && !files.is_empty())
         .then_some(SavedMetadataCopy { dir, files })
@@ -116,6 +117,7 @@ pub fn download_saved_copy(
         .mode(0o700)
         .create(destination)
         .map_err(|e| describe_error(destination, e))?;
+
     let mut done = 0;
     let mut sums = String::new();
     for (name, bytes, sum) in &saved.files {
@@ -157,9 +159,11 @@ pub fn download_saved_copy(
             }
             fs::rename(&part, &path).map_err(|e| describe_error(&path, e))?;
         }
+
         done += bytes;
         sums.push_str(&format!("{sum}  {name}\n"));
     }
+
     let list = destination.join("SHA256SUMS");
     fs::write(&list, sums).map_err(|e| describe_error(&list, e))?;
     fs::File::open(destination)
@@ -183,6 +187,7 @@ mod tests {
             parse_saved_copy(&format!("saved=/var/lib/x/mfs-1\nfile={sum} 12 metadata.mfs\n"))
                 .unwrap();
         assert_eq!((saved.dir.as_str(), saved.total_bytes()), ("/var/lib/x/mfs-1", 12));
+
         for wrong in [
             format!("saved=/x/m\nfile={sum} 12 ../metadata.mfs\n"),
             format!("saved=/x/m\nfile={sum} 12 /etc/passwd\n"),
@@ -203,6 +208,7 @@ mod tests {
         let fake = FakeConnector::new();
         let path = here.path().join("metadata.mfs");
         fs::write(&path, vec![7_u8; 20 << 20]).unwrap();
+
         let files = vec![("metadata.mfs".to_owned(), 20 << 20, file_sha256(&path).unwrap())];
         let mut transport = fake
             .connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() })
@@ -225,6 +231,7 @@ mod tests {
             (0..20_000_000_u32).map(|n| n.to_le_bytes()[0] ^ n.to_le_bytes()[2]).collect();
         fs::write(remote_dir.path().join("metadata.mfs"), &content).unwrap();
         fs::write(remote_dir.path().join("changelog.0.mfs"), b"1: 2|A()\n").unwrap();
+
         let dir = remote_dir.path().display().to_string();
         let sum = |name: &str| file_sha256(&remote_dir.path().join(name)).unwrap();
         let files = vec![
@@ -244,10 +251,12 @@ mod tests {
             (calls, fs::read(destination.join("metadata.mfs")).unwrap() == content),
             (4, true)
         );
+
         download_saved_copy(&mut transport, &saved, &destination, &mut |_| {
             Err("brought twice".into())
         })
         .unwrap();
+
         // Data that does not match its checksum is not accepted.
         let mut wrong = saved;
         wrong.files[0].2 = "0".repeat(64);

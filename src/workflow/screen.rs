@@ -50,6 +50,7 @@ pub fn require_fullscreen_terminal(
              `{one_shot_command}`, `{one_shot_command} --format json`"
         )));
     }
+
     if !supports_escape_sequences() {
         return Err(Error::input(format!(
             "{feature} needs a full-screen terminal, which this terminal (TERM=dumb) is not"
@@ -91,12 +92,14 @@ fn run_full_screen(
     let mut screen = enter_fullscreen()
         .map_err(|e| Error::failed(format!("the terminal cannot be used: {e}")))?;
     let ended = work(&mut screen, &stop);
+
     // A terminal that is gone is not an error, since nobody could read it. Dropping `screen` would
     // try to report it there and panic.
     let _ = ratatui::try_restore();
     if screen.show_cursor().is_err() {
         std::mem::forget(screen);
     }
+
     ended.map_err(|e| Error::failed(format!("the terminal failed: {e}")))?;
     if stop.load(Ordering::Relaxed) {
         return Err(Error::new(ErrorKind::Interrupted, "stopped by a signal"));

@@ -167,11 +167,13 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     let cluster = context.load_cluster()?;
     let mut playbook = playbook::load_embedded_playbook("failover")?;
     playbook.gates.retain(|check| !request.skipped_checks.contains(check));
+
     let mut operation = Operation::new(context, &cluster)?;
     request
         .to
         .as_deref()
         .map_or(Ok(()), |name| require_master(&cluster, "--to", name).map(drop))?;
+
     let mut snapshot =
         lock_and_take_snapshot(&mut operation, request.command_name, request.change.dry_run)?;
     let direction = choose_direction(&cluster, request, &snapshot.state);
@@ -182,6 +184,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     if step::is_primary(&cluster, &snapshot.state, &direction.to.name) {
         return finish_when_already_active(&mut operation, request, direction, &snapshot);
     }
+
     let acceptable: Vec<CheckName> = accepted
         .into_iter()
         .filter(|name| can_accept_failure(*name, direction, &snapshot))
@@ -192,11 +195,13 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
         snapshot = take_snapshot(&mut operation);
         preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
     }
+
     let can_move = preflight.iter().all(|check| check.passed || acceptable.contains(&check.name));
     if can_move && !request.change.dry_run && !request.warm_wait.cold {
         wait_for_warm_standby(&mut operation, &mut snapshot)?;
         preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
     }
+
     let forecast = timings::describe_expected_pause(
         &operation.past_switchover_timings(),
         Some(&snapshot.report),
@@ -212,6 +217,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
                 "plan": plan,
             })
         };
+
         print_preview(
             &operation,
             &preflight,
@@ -228,6 +234,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
         }
         return ensure_preflight_passed(&operation, &preflight, &acceptable);
     }
+
     print_preflight_results(&operation, &preflight);
     ensure_preflight_passed(&operation, &preflight, &acceptable)?;
     let prompt =
@@ -235,6 +242,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     operation.confirm(request.change.yes, &prompt)?;
     operation.journal_start()?;
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
+
     let outcome = execute_switchover(&mut operation, &playbook, direction, &snapshot)?;
     let record = RunRecord {
         receipt: outcome.timings.as_ref(),
@@ -294,6 +302,7 @@ fn choose_direction<'a>(
             "an earlier switchover to {unfinished_target} was not finished: continuing it"
         ));
     }
+
     let direction = SwitchoverDirection::from_active(cluster, state);
     let targets_active =
         request.to.clone().or(unfinished_target).is_some_and(|to| to == direction.from.name);
@@ -402,6 +411,7 @@ fn finish_when_already_active(
     let mut results = direction.run_verification_checks(&checks, snapshot, snapshot);
     let unfinished = has_unfinished_switchover(snapshot, direction.from)
         || has_unfinished_switchover(snapshot, direction.to);
+
     if unfinished && !request.change.dry_run {
         if results.iter().any(|a| !a.passed) {
             results = wait_for_checks(operation, direction, snapshot, &checks, RECONNECT_TIMEOUT);
@@ -414,6 +424,7 @@ fn finish_when_already_active(
             execute::mark_switchover_finished(operation, node);
         }
     }
+
     let context = operation.context;
     let passed = results.iter().all(|a| a.passed);
     let result = match (passed, unfinished) {
@@ -432,6 +443,7 @@ fn finish_when_already_active(
             context.color,
         ));
     }
+
     if !passed {
         let message = format!(
             "{} is active already, but there are problems{}",
@@ -442,6 +454,7 @@ fn finish_when_already_active(
             Error::new(ErrorKind::Incomplete, message).hint("`mfsctl status` shows what to do")
         );
     }
+
     report::print_message(&match unfinished {
         true => {
             format!("done: {} is active; the earlier switchover is finished", direction.to.name)
@@ -472,6 +485,7 @@ fn wait_for_resync(operation: &mut Operation, direction: SwitchoverDirection) ->
             kind: EngineEventKind::Progress { title: action.title.clone(), progress },
         })
     };
+
     let waited = operation.fleet.with_slot(node, |slot| {
         let transport =
             slot.transport().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
@@ -516,6 +530,7 @@ fn switchover_report(
         "checks": checks,
         "receipt": receipt,
     });
+
     let checks = (*end != SwitchoverStatus::RolledBack)
         .then(|| report::preflight::render_check_results("Checks", checks, color));
     let timings = receipt

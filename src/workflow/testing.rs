@@ -71,6 +71,7 @@ pub fn captured_reply(capture_name: &str, command: u32, payload: &[u8]) -> Vec<u
         .iter()
         .find(|m| m["command"] == command && m["payload"] == hex)
         .unwrap();
+
     let data = found["data"].as_str().unwrap();
     (0..data.len())
         .step_by(2)

@@ -53,6 +53,7 @@ pub fn measure_usage(
             reasons.join("\n")
         )));
     }
+
     sampler.add_client_programs(&mut usage, PROGRAM_DETECTION_TIMEOUT);
     sampler.add_snapshot_activity(&mut usage);
     Ok(usage)
@@ -101,6 +102,7 @@ impl<'a> UsageSampler<'a> {
             };
             Ok((load, drbd, disks))
         });
+
         let mut sample = UsageSample::default();
         for (name, output) in results {
             match output {
@@ -118,6 +120,7 @@ impl<'a> UsageSampler<'a> {
                 }
             }
         }
+
         match master::query_master_activity(cluster, &mut self.fleet) {
             Ok(activity) => sample.master = Some((self.started.elapsed().as_secs_f64(), activity)),
             Err(reason) => drop(sample.unknown.insert("master".to_owned(), reason)),
@@ -159,12 +162,14 @@ impl<'a> UsageSampler<'a> {
                 || bytes(at) > IDLE_THRESHOLD.1
         };
         let mut mounts: BTreeMap<String, Vec<(usize, String)>> = BTreeMap::new();
+
         for at in chosen.into_iter().filter(is_busy) {
             let client = &usage.clients[at];
             if cluster.node(&client.client).is_some() {
                 mounts.entry(client.client.clone()).or_default().push((at, client.mount.clone()));
             }
         }
+
         let results =
             self.fleet.query_hosts(&mounts.keys().cloned().collect(), |node, transport| {
                 let mut found = Vec::new();
@@ -183,6 +188,7 @@ impl<'a> UsageSampler<'a> {
                         else {
                             break;
                         };
+
                         found.extend((!rows.is_empty()).then(|| (*at, busiest_programs(&rows))));
                         if rows.iter().any(|row| !row.process.is_empty())
                             || Instant::now() >= deadline
@@ -193,6 +199,7 @@ impl<'a> UsageSampler<'a> {
                 }
                 Ok(found)
             });
+
         for (at, programs) in results.into_values().flatten().flatten() {
             usage.clients[at].programs = programs;
         }
@@ -209,6 +216,7 @@ impl<'a> UsageSampler<'a> {
         if inodes.is_empty() {
             return;
         }
+
         let Ok(places) = master::resolve_inode_paths(
             self.cluster,
             &mut self.fleet,
@@ -216,6 +224,7 @@ impl<'a> UsageSampler<'a> {
         ) else {
             return;
         };
+
         for program in programs {
             let paths = program.inodes.iter().filter_map(|(inode, is_directory)| {
                 match places.get(inode)?.first()? {

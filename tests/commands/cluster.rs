@@ -145,6 +145,7 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         device: volume - 53_248,
         filesystem: volume - 53_248,
     }));
+
     let fake = FakeConnector::new();
     for (node, address) in NODES {
         let host = fake.host(node);
@@ -174,6 +175,7 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
                 FakeReply::ok(format!("room=2048 {}\n", words[1])),
             );
         }
+
         host.on_command(
             "mfsctl-probe",
             FakeReply::ok("").with_delay(std::time::Duration::from_millis(200)),
@@ -185,6 +187,7 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         });
         host.serve_tcp(9422, replay_captured_responses);
     }
+
     if words[0] == "overtaken" {
         let state = Arc::clone(&state);
         let has_moved = move |_: &CommandRequest| {
@@ -200,6 +203,7 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
             FakeReply::from_fn(has_moved),
         );
     }
+
     if words[0] == "slow" {
         let fails = |reason: &str| {
             fake_output(CommandExit::Code(3), reason.as_bytes().to_vec(), Vec::new())
@@ -212,12 +216,14 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
             has_word("primary"),
             FakeReply::from_fn(move |_| fails("fault: promotion failed: the peer stays primary")),
         );
+
         let takes_over = move |_: &CommandRequest| {
             state.lock().unwrap().active = Some("m2");
             fails("m2 is Primary")
         };
         fake.host("m1").on(has_word("serving"), FakeReply::from_fn(takes_over));
     }
+
     fake.host("dead").set_down(Some(RemoteError::Unreachable {
         node: "dead".to_owned(),
         reason: "no route to host".to_owned(),
@@ -263,6 +269,7 @@ pub fn format_sent_requests(fake: &FakeConnector) -> String {
                 RecordedCall::Tcp(address, port) => format!("tcp {address}:{port}"),
                 RecordedCall::Connect | RecordedCall::Close => continue,
             };
+
             // How often a node is polled depends on timing, so repeated lines are dropped.
             let line = format!("{node}: {line}\n");
             if !lines.ends_with(&line) {
@@ -358,6 +365,7 @@ impl FakeClusterState {
             self.apply_command(node, request);
             return fake_output(CommandExit::Code(0), Vec::new(), Vec::new());
         }
+
         let text = String::from_utf8_lossy(&request.stdin).into_owned();
         let nonce = text
             .split("echo '@")
@@ -522,6 +530,7 @@ impl FakeClusterState {
                     }
                     None => format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate"),
                 };
+
                 format!(
                     "@proc\n\
                      version: 8.4.11 (api:1/proto:86-101)\n 0: {line} C r-----\n    ns:0 nr:0 dw:0 \

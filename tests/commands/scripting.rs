@@ -163,6 +163,7 @@ fn a_json_plan_says_what_the_table_says() {
         }
         compared_actions += titles.len();
     }
+
     assert!(failures.is_empty() && compared_actions > 50, "{compared_actions} actions\n{failures}");
     assert_eq!(
         document_of(&run("restart c1 --dry-run --format json"))["would_do"][0],

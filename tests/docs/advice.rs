@@ -76,6 +76,7 @@ fn every_command_that_a_finding_advises_is_run_by_a_scenario() {
         .filter(|(id, _)| !known.contains(id))
         .map(|(id, place)| format!("{place}: there is no finding {id}"))
         .collect();
+
     for entry in catalogue::all_definitions() {
         let id = entry.id;
         let advised = command::extract_remedy_command(entry.fix);
@@ -93,6 +94,7 @@ fn every_command_that_a_finding_advises_is_run_by_a_scenario() {
             _ => None,
         });
     }
+
     assert!(problems.is_empty(), "advice that nobody has tried:\n{}", problems.join("\n"));
     assert!(excused.values().all(|reason| !reason.is_empty()));
 }

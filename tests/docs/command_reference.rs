@@ -65,6 +65,7 @@ fn render_arguments<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
         }
         text + "\n"
     };
+
     let is_built_in = |argument: &Arg| {
         matches!(argument.get_action(), clap::ArgAction::Help | clap::ArgAction::Version)
     };

@@ -39,6 +39,7 @@ pub fn render_keys_page() -> String {
         }
         at += 1;
     }
+
     let mut text = String::new();
     for section in order {
         let title = if section.name == top.name { "The file itself" } else { section.name };
@@ -51,6 +52,7 @@ pub fn render_keys_page() -> String {
         {
             write!(text, "Explained in [{page}]({page}).").unwrap();
         }
+
         text.push_str("\n\n| key | value | meaning |\n|---|---|---|\n");
         for field in &section.fields {
             let required_note = if field.required { " (required)" } else { "" };

@@ -102,6 +102,7 @@ fn questions_are_answered_within_two_hundred_words() {
         (words_before > MAX_WORDS_BEFORE_ANSWER)
             .then(|| format!("{question} {words_before} words of {page} come before: {answer}"))
     };
+
     // Each question is looked up by its keywords, and also typed in full.
     let cases = QUESTIONS.iter().flat_map(|&(question, query, answer)| {
         [(question, query, answer), (question, question, answer)]

@@ -33,6 +33,7 @@ pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
     ] {
         page::collect_files(Path::new(root), &mut files);
     }
+
     let rust = Regex::new(RUST_LITERAL_PATTERN).unwrap();
     let mut texts = Vec::new();
     for file in files {
@@ -66,6 +67,7 @@ pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
             }));
         }
     }
+
     let mut open = vec![<Cli as clap::CommandFactory>::command()];
     while let Some(mut command) = open.pop() {
         let help = command.render_long_help().to_string();

@@ -51,6 +51,7 @@ fn who_looks_is_hardly_felt() {
         "touch a; setsid bash -c 'while :; do for i in {1..10}; do : <a; done; sleep 0.1; done' \
          >/dev/null 2>&1 </dev/null &",
     );
+
     let without = measure_cpu_percent(&cluster);
     let top = cluster.mfsctl_command(&["top", "--interval", "1"]);
     let line: Vec<String> = std::iter::once(top.get_program())
@@ -65,11 +66,13 @@ fn who_looks_is_hardly_felt() {
         .env("TERM", "xterm")
         .env("SHELL", "/bin/sh");
     terminal.envs(top.get_envs().filter_map(|(name, value)| Some((name, value?))));
+
     let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     thread::sleep(Duration::from_secs(4));
     let with = measure_cpu_percent(&cluster);
     terminal.stdin.take().unwrap().write_all(b"q").unwrap();
     assert!(terminal.wait().unwrap().success());
+
     let shown = String::from_utf8_lossy(&fs::read(screen).unwrap()).into_owned();
     assert!(shown.contains("bash"), "the program was not seen:\n{shown}");
     let cost = [0, 1].map(|at| with[at] - without[at]);

@@ -58,6 +58,7 @@ impl MooseFsSandbox {
                 .unwrap();
             assert!(status.success());
         }
+
         fs::copy(dir.path().join("id.pub"), dir.path().join("authorized")).unwrap();
         fs::write(dir.path().join("mfsexports.cfg"), exports).unwrap();
         let mut unshare = Command::new("unshare")
@@ -67,6 +68,7 @@ impl MooseFsSandbox {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
+
         let mut line = String::new();
         BufReader::new(unshare.stdout.take().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "ready\n", "the cluster does not start");
@@ -85,6 +87,7 @@ impl MooseFsSandbox {
         let known: String =
             [11, 41, 42, 43, 44].map(|last| format!("172.31.0.{last} {host}")).concat();
         fs::write(self.dir.path().join("known_hosts"), known).unwrap();
+
         let trash = if trash { "  - {network: \"*\", path: ., options: [rw]}\n" } else { "" };
         let text = format!(
             "name: files\n\

@@ -13,6 +13,7 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
         "mkdir a; {}",
         names.iter().map(|n| format!("echo content >a/{};", quote_for_bash(n))).collect::<String>()
     ));
+
     let paths: Vec<Vec<u8>> = names.iter().map(|n| [b"/a/", n.as_slice()].concat()).collect();
     let repair = |words: &[&str]| {
         let all = ["file", "repair"]
@@ -22,6 +23,7 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
             .chain(paths.iter().map(Vec::as_slice));
         args_from_bytes(&all.collect::<Vec<_>>())
     };
+
     assert_eq!(cluster.run_mfsctl(&repair(&["--yes"])).0, 0, "nothing is missing");
     let dir = cluster.dir().display();
     let stop = format!("kill -KILL $(cat {dir}/chunkserver44.pid)");
@@ -34,6 +36,7 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
         holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 1),
         "some files are only there"
     );
+
     // The master's own list of missing files comes up to an hour later. Until then mfsctl names the
     // command that finds them.
     assert!(holds_eventually(|| cluster
@@ -47,6 +50,7 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
             .replace("\n  ", " ")
             .contains("`mfsctl file check /` names them")
     );
+
     let (status, _, err) = cluster.run_mfsctl(&repair(&["--yes"]));
     assert!(
         status == 3
@@ -54,40 +58,48 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
             && err.contains("nothing was changed"),
         "{err}"
     );
+
     cluster.run_shell(&start);
     assert!(
         holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 0),
         "nothing was lost"
     );
+
     cluster.run_shell("mfscli -n -H 172.31.0.47 -CM1/172.31.0.44/9422");
     let (status, _, err) = cluster.run_mfsctl(&repair(&["--yes"]));
     assert!(status == 3 && err.contains("node4 is in maintenance"), "{err}");
     cluster.run_shell("mfscli -n -H 172.31.0.47 -CM0/172.31.0.44/9422");
+
     // Loses chunks for good: they are deleted from the disk, and the chunkserver reports that.
     cluster.run_shell(&format!(
         "{stop}; sleep 1; find {dir}/disk44 '(' -name 'chunk_*' -o -name .chunkdb ')' -delete"
     ));
     cluster.run_shell(&start);
+
     let missing =
         || cluster.run_json(&["file", "check", "/a"]).1["files"].as_array().unwrap().len();
     assert!(holds_eventually(|| {
         let zeros = cluster.run_mfsctl(&repair(&["--dry-run"])).2.matches("becomes zeros").count();
         zeros > 0 && zeros == missing()
     }));
+
     let missing = missing();
     // A disk that is not mounted is not used, although its chunkserver is connected.
     let inventory = cluster.dir().join("inventory.yaml");
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(&inventory, text.replace("/disk44]", "/disk44, /mnt/mfs9]")).unwrap();
+
     let (status, _, err) = cluster.run_mfsctl(&repair(&["--yes"]));
     assert!(status == 3 && err.contains("the disk node4:/mnt/mfs9 is not used"), "{err}");
     assert_eq!(cluster.run_mfsctl(&repair(&["--dry-run", "--without", "node4:/mnt/mfs9"])).0, 0);
     std::fs::write(&inventory, text).unwrap();
+
     let prompt = format!("{missing} chunks of {missing} files will be discarded permanently");
     assert!(
         holds_eventually(|| cluster.run_mfsctl(&repair(&[])).2.contains(&prompt)),
         "it asks, and there is nobody to answer"
     );
+
     let (status, document) = cluster.run_json(&repair(&["--yes"]));
     let repaired = document["files"].as_array().unwrap();
     assert_eq!(
@@ -108,6 +120,7 @@ fn chunks_of_a_dead_chunkserver_are_given_up_only_if_it_is_named() {
     cluster.run_shell("mkdir a; for i in $(seq 20); do echo content >a/$i; done");
     cluster.run_shell(&format!("kill -KILL $(cat {}/chunkserver44.pid)", cluster.dir().display()));
     assert!(holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 1));
+
     let paths: Vec<String> = (1..=20).map(|i| format!("/a/{i}")).collect();
     let repair = |more: &[&str]| {
         let words = ["file", "repair", "--yes"]
@@ -117,12 +130,14 @@ fn chunks_of_a_dead_chunkserver_are_given_up_only_if_it_is_named() {
             .chain(paths.iter().map(String::as_str));
         cluster.run_mfsctl(&words.collect::<Vec<_>>())
     };
+
     let (status, _, err) = repair(&[]);
     assert!(status == 3 && err.contains("--without NODE"), "{err}");
     assert_eq!(repair(&["--without", "node3"]).0, 3, "that one is connected");
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/b"]);
     assert!(holds_eventually(|| repair(&["--without", "node4"]).0 == 0));
     assert_eq!(cluster.run_json(&["file", "check", "/a"]).0, 0);
+
     let dir = cluster.dir().display();
     cluster.run_shell(&format!(
         "mfschunkserver -c {dir}/mfschunkserver44.cfg -f start >/dev/null 2>&1 </dev/null &"
@@ -238,6 +253,7 @@ fn an_export_that_forbids_deletion_is_reported_before_a_snapshot_is_removed() {
         MooseFsSandbox::with_exports(exports, "rw, alldirs, maproot=0, disable=unlink", true);
     cluster.run_shell("mkdir a; echo x >a/f");
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/b"]);
+
     let (status, _, err) = cluster.run_mfsctl(&["snapshot", "remove", "/b", "--yes"]);
     assert!(
         status == 3
@@ -245,11 +261,13 @@ fn an_export_that_forbids_deletion_is_reported_before_a_snapshot_is_removed() {
             && err.contains("nothing was changed"),
         "{err}"
     );
+
     // If the inventory lacks the option, the master reports it. Masters have this option since
     // 3.0.112 and 4.21.
     let inventory = cluster.dir().join("inventory.yaml");
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(&inventory, text.replace(", disable=unlink", "")).unwrap();
+
     let (status, _, err) = cluster.run_mfsctl(&["snapshot", "remove", "/b", "--yes"]);
     assert!(status == 1 && err.contains("fewer permissions than the inventory's"), "{err}");
     assert_eq!(cluster.run_shell("cat b/f"), "x\n");
@@ -266,6 +284,7 @@ fn a_protected_export_is_opened_with_the_inventorys_password() {
     );
     let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
     assert!(status == 1 && err.contains("a password is needed"), "{err}");
+
     let inventory = cluster.dir().join("inventory.yaml");
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(
@@ -274,6 +293,7 @@ fn a_protected_export_is_opened_with_the_inventorys_password() {
     )
     .unwrap();
     cluster.run_ok(&["trash", "list"]);
+
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(&inventory, text.replace("password: other", "password: wrong")).unwrap();
     let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);

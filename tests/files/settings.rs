@@ -15,6 +15,7 @@ fn every_setting_works_on_every_name() {
             .map(|n| format!("mkdir q/{0}; echo x >q/{0}/f;", quote_for_bash(n)))
             .collect::<String>()
     ));
+
     let paths: Vec<Vec<u8>> = names.iter().map(|n| [b"/q/", n.as_slice()].concat()).collect();
     let args_with_paths = |words: &[&str]| {
         let all: Vec<&[u8]> =
@@ -30,6 +31,7 @@ fn every_setting_works_on_every_name() {
             assert_eq!(entry.pointer(pointer), Some(&expected), "{words:?} {entry}")
         });
     };
+
     assert_for_each_path(
         &["goal", "set", "1", "-r", "--accept", "storage-classes"],
         "/changed",
@@ -47,6 +49,7 @@ fn every_setting_works_on_every_name() {
         (1_u64 << 30).into(),
     );
     assert_for_each_path(&["quota", "get"], "/quota/inodes/soft", 100.into());
+
     let sorted = |mut document: serde_json::Value| {
         let mut paths: Vec<String> =
             document["paths"].as_array_mut().unwrap().iter().map(ToString::to_string).collect();
@@ -60,6 +63,7 @@ fn every_setting_works_on_every_name() {
     );
     assert_for_each_path(&["quota", "delete"], "/quota/size/hard", serde_json::Value::Null);
     assert_for_each_path(&["dir", "info"], "/sums/files", 1.into());
+
     let files: Vec<Vec<u8>> = paths.iter().map(|p| [p.as_slice(), b"/f"].concat()).collect();
     let all: Vec<&[u8]> =
         [&b"file"[..], b"info"].into_iter().chain(files.iter().map(Vec::as_slice)).collect();
@@ -74,11 +78,13 @@ fn every_setting_works_on_every_name() {
         2,
         "folders are not repaired"
     );
+
     let repaired: Vec<&[u8]> = [&b"file"[..], b"repair", b"--yes"]
         .into_iter()
         .chain(files.iter().map(Vec::as_slice))
         .collect();
     assert_eq!(cluster.run_json(&args_from_bytes(&repaired)).0, 0);
+
     cluster.run_shell("mkdir s joined");
     let mut copies = vec![b"snapshot".to_vec(), b"remove".to_vec(), b"--yes".to_vec()];
     for (name, path) in names.iter().zip(&paths) {
@@ -97,6 +103,7 @@ fn every_setting_works_on_every_name() {
             &[path.as_slice(), b"/f"].concat(),
         ]));
     }
+
     assert_eq!(
         cluster.run_shell(
             "find s -name f -printf 'x\n\
@@ -104,6 +111,7 @@ fn every_setting_works_on_every_name() {
         ),
         format!("{0}\n{0}\n", names.len())
     );
+
     let copies: Vec<&[u8]> = copies.iter().map(Vec::as_slice).collect();
     cluster.run_ok(&args_from_bytes(&copies));
     assert_eq!(cluster.run_shell("ls -A s"), "");
@@ -125,10 +133,12 @@ fn changing_only_the_grace_period_is_written_to_the_changelog() {
         2,
         "there is no soft limit"
     );
+
     cluster.run_ok(&["quota", "set", "/a", "--soft-size", "1GiB"]);
     cluster.run_ok(&["quota", "set", "/a", "--grace", "6d"]);
     let changelog = cluster.dir().join("master/changelog.0.mfs");
     assert!(holds_eventually(|| std::fs::read_to_string(&changelog).unwrap().contains(",518400)")));
+
     let (status, _, err) = cluster.run_mfsctl(&["quota", "set", "/a", "--grace", "0"]);
     assert!(
         status == 0
@@ -160,12 +170,14 @@ fn raising_a_goal_can_wait_for_the_copies() {
         status == 0 && err.contains("with one replica, these files are lost if a disk fails"),
         "{err}"
     );
+
     cluster.run_shell("mkdir a; for i in $(seq 20); do echo $i >a/$i; done");
     let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "2", "/a", "--wait"]);
     assert!(
         status == 2 && err.contains("add --recursive"),
         "its files would keep one copy for ever: {err}"
     );
+
     let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "2", "/a", "--recursive", "--wait"]);
     assert_eq!(status, 0, "{err}");
     assert!(err.contains("all 20 chunks have 2 replicas"), "{err}");
@@ -174,11 +186,13 @@ fn raising_a_goal_can_wait_for_the_copies() {
         "the space is told first: {err}"
     );
     assert_eq!(cluster.run_json(&["file", "check", "/a"]).1["counts"]["by_copies"][2], 20);
+
     let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "3", "/a", "-r"]);
     assert!(
         status == 0 && err.contains("3 replicas are requested, but only 2 can be created"),
         "{err}"
     );
+
     let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "3", "/a", "-r", "--wait"]);
     assert!(status == 3 && err.contains("nothing to wait for"), "{err}");
 }
@@ -190,11 +204,13 @@ fn storage_classes_are_created_and_assigned() {
     cluster.run_ok(&["class", "create", "two anywhere", "2"]);
     assert_eq!(cluster.run_mfsctl(&["class", "create", "two anywhere", "2"]).0, 3);
     assert_eq!(cluster.run_mfsctl(&["class", "create", "x", "nonsense"]).0, 2);
+
     cluster.run_ok(&["class", "set", "two anywhere", "/a"]);
     assert_eq!(
         cluster.run_json(&["goal", "get", "/a"]).1["paths"][0]["settings"][0]["goal"],
         "two anywhere"
     );
+
     let (_, document) = cluster.run_json(&["class", "list"]);
     assert!(
         document["classes"]
@@ -203,6 +219,7 @@ fn storage_classes_are_created_and_assigned() {
             .iter()
             .any(|c| c["name"] == "two anywhere" && c["copies"] == 2)
     );
+
     let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "nothing", "/a"]);
     assert!(status == 2 && err.contains("two anywhere"), "{err}");
 }
@@ -220,6 +237,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
             ),
         "{err}"
     );
+
     cluster.run_ok(&[&mixed[..], &["--accept", "storage-classes"]].concat());
     let class = |name: &str| {
         let (_, document) = cluster.run_json(&["class", "list"]);
@@ -231,6 +249,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
             .cloned()
             .unwrap_or_default()
     };
+
     let is_moosefs_4 = cluster.is_moosefs_4();
     let mixed = class("mixed");
     assert_eq!(mixed["keep_on"], if is_moosefs_4 { "A,B[X+Y]" } else { "A,BX+BY" });
@@ -238,6 +257,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
         (&mixed["create_on"], &mixed["archive"]),
         (&"2".into(), &serde_json::json!({ "on": "3", "after_hours": 720 }))
     );
+
     let (status, _, err) = cluster.run_mfsctl(&[
         "class",
         "create",
@@ -248,6 +268,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
         "--archive-after",
         "2d",
     ]);
+
     if is_moosefs_4 {
         assert!(
             status == 0 && err.contains("EC4+1 needs 6 chunkservers, but only 2 are connected"),
@@ -257,6 +278,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
             class("cold")["archive"],
             serde_json::json!({ "on": "EC4+1", "after_hours": 48 })
         );
+
         let (status, _, err) = cluster.run_mfsctl(&[
             "class",
             "create",
@@ -272,6 +294,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
         assert!(status == 2 && err.contains("needs MooseFS 4"), "{err}");
         assert_eq!(class("cold"), serde_json::Value::Null);
     }
+
     for wrong in [
         &["EC4+1"][..],
         &["A["],
@@ -297,6 +320,7 @@ fn a_label_that_would_drop_copies_requires_accept() {
             "{args:?} {status}\n{err}"
         );
     };
+
     let copies = |count: usize| {
         cluster.run_json(&["file", "check", "/a"]).1["counts"]["by_copies"][count].as_u64()
     };
@@ -308,12 +332,14 @@ fn a_label_that_would_drop_copies_requires_accept() {
         &["class", "create", "rooms", "S,*"],
         "rooms: 1 instead of 2 replicas on chunkservers with its labels, missing: S",
     );
+
     cluster.run_ok(&["class", "create", "fast", "SSD", "--accept", "storage-classes"]);
     assert_refused(
         &["class", "set", "fast", "/a", "-r"],
         "1 instead of 2 replicas, missing: DS (5 files)",
     );
     assert_eq!(copies(2), Some(5));
+
     // This is the loss that the refusal prevents.
     cluster.run_ok(&["class", "set", "fast", "/a", "-r", "--accept", "storage-classes"]);
     assert!(holds_eventually(|| copies(1) == Some(5)));
@@ -321,6 +347,7 @@ fn a_label_that_would_drop_copies_requires_accept() {
         "cd ..; echo 'LABELS = S' >>mfschunkserver43.cfg; kill -HUP $(cat chunkserver43.pid)",
     );
     assert!(holds_eventually(|| cluster.run_mfsctl(&["class", "create", "rooms", "S,*"]).0 == 0));
+
     cluster.run_ok(&["class", "set", "rooms", "/a", "-r", "--wait"]);
     assert_eq!(copies(2), Some(5));
     cluster.run_ok(&["goal", "set", "1", "/a", "-r"]);
@@ -334,6 +361,7 @@ fn snapshots_keep_their_content_and_remove_deletes_only_snapshots() {
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/b"]);
     cluster.run_shell("echo 2 >a/sub/f; mkdir -p x/y");
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/x/y/z"]);
+
     let listed = |folder: &str| cluster.run_ok(&["snapshot", "list", folder]).contains("/x/y/z");
     assert!(listed("/x") && !listed("/"), "one level below, and no folder of a deeper one is read");
     assert_eq!(cluster.run_shell("cat b/sub/f"), "1\n");
@@ -345,12 +373,14 @@ fn snapshots_keep_their_content_and_remove_deletes_only_snapshots() {
     assert_eq!(cluster.run_mfsctl(&["snapshot", "create", "/a", "--to", "/a/sub/c"]).0, 2);
     assert_eq!(cluster.run_mfsctl(&["snapshot", "remove", "/a", "--yes"]).0, 3, "no snapshot");
     assert_eq!(cluster.run_mfsctl(&["snapshot", "remove", "/b"]).0, 3, "no terminal to ask on");
+
     cluster.run_shell("echo mine >b/sub/new");
     assert_eq!(
         cluster.run_mfsctl(&["snapshot", "remove", "/b", "--yes"]).0,
         3,
         "somebody's file is in it"
     );
+
     cluster.run_shell("test -f b/sub/f; rm -r b");
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/b"]);
     cluster.run_ok(&["snapshot", "remove", "/b", "--yes"]);
@@ -367,6 +397,7 @@ fn a_modified_snapshot_does_not_break_the_list_of_snapshots() {
     let cluster = MooseFsSandbox::start();
     cluster.run_shell("mkdir a; echo 1 >a/f; ln -s f a/link");
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/copy"]);
+
     // From now on only the directory's entries are marked as snapshots. The master has no
     // statistics for a symbolic link.
     cluster.run_shell("echo 2 >copy/new");
@@ -378,6 +409,7 @@ fn a_modified_snapshot_does_not_break_the_list_of_snapshots() {
         .map(|snapshot| snapshot["path"].clone())
         .collect();
     assert_eq!((status, paths), (0, vec!["/copy/f".into(), "/copy/link".into()]));
+
     cluster.run_ok(&["snapshot", "remove", "/copy/link", "--yes"]);
     cluster.run_shell("test ! -L copy/link");
 }
@@ -389,6 +421,7 @@ fn a_partial_failure_reports_the_progress_and_the_command_for_the_rest() {
     for copy in ["/1", "/2", "/3"] {
         cluster.run_ok(&["snapshot", "create", "/a", "--to", copy]);
     }
+
     cluster.run_shell("echo mine >2/sub/new");
     let (status, _, err) = cluster.run_mfsctl(&["snapshot", "remove", "/1", "/2", "/3", "--yes"]);
     assert!(
@@ -398,6 +431,7 @@ fn a_partial_failure_reports_the_progress_and_the_command_for_the_rest() {
         "{err}"
     );
     assert_eq!(cluster.run_shell("ls"), "2\n3\na\nq\n");
+
     cluster.run_ok(&["quota", "set", "/q", "--length", "100MiB"]);
     let (status, _, err) =
         cluster.run_mfsctl(&["append-chunks", "/q/all", "/a/sub/f", "/a/sub/f", "/a/sub/f"]);

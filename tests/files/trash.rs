@@ -36,6 +36,7 @@ fn a_directory_with_awkward_names_is_restored_identically() {
     create_awkward_tree(&cluster);
     let before = cluster.run_shell(CHECKSUM_SCRIPT);
     cluster.run_shell("rm -rf b/db");
+
     let (_, listed) = cluster.run_json(&["trash", "list", "/b/db"]);
     assert_eq!(listed["files"].as_array().unwrap().len(), 2 * awkward_file_names().len());
     let (status, document) = cluster.run_json(&["trash", "restore", "/b/db"]);
@@ -70,6 +71,7 @@ fn each_name_can_be_selected_and_is_printed_with_shell_quoting() {
         } else {
             assert_eq!(shown.as_bytes(), path);
         }
+
         cluster.run_ok(&args_from_bytes(&[b"trash", b"restore", &path]));
         let elsewhere = [b"/else/", name.as_slice()].concat();
         cluster.run_ok(&args_from_bytes(&[
@@ -98,10 +100,12 @@ fn restore_never_replaces_an_existing_file() {
         (0, &"/a/f.restored".into(), &1.into())
     );
     assert_eq!(cluster.run_shell("cat a/f a/f.restored"), "newest\nnew\n");
+
     let (_, listed) = cluster.run_json(&["trash", "list", "f"]);
     let id = format!("id:{}", listed["files"][0]["id"]);
     cluster.run_ok(&["trash", "restore", &id]);
     assert_eq!(cluster.run_shell("cat a/f a/f.restored a/f.restored-2"), "newest\nnew\nold\n");
+
     // A file is where a directory is needed. The deleted file stays in the trash and can be
     // restored elsewhere.
     cluster.run_shell("mkdir -p d/e; echo x >d/e/f; rm -r d; echo file >d");
@@ -111,6 +115,7 @@ fn restore_never_replaces_an_existing_file() {
         err.contains("/d/e/f: a path component is not a directory") && err.contains("--to"),
         "{err}"
     );
+
     cluster.run_ok(&["trash", "restore", "/d", "--to", "/rescued"]);
     assert_eq!(cluster.run_shell("cat rescued/e/f d"), "x\nfile\n");
 }
@@ -158,6 +163,7 @@ fn purge_needs_confirmation_and_deletes_only_matching_files() {
         err.contains("3 files, 6 B will be deleted permanently") && err.contains("--yes"),
         "{err}"
     );
+
     let (status, document) = cluster.run_json(&["trash", "purge", "/a/[0-9]", "--yes"]);
     assert_eq!((status, &document["purged"]), (0, &3.into()));
     assert_eq!(cluster.run_json(&["trash", "list"]).1["files"].as_array().unwrap().len(), 3);
@@ -168,6 +174,7 @@ fn purge_needs_confirmation_and_deletes_only_matching_files() {
         3,
         "nothing is that old"
     );
+
     let (status, _, err) = cluster.run_mfsctl(&["trash", "empty", "--older-than", "0", "--yes"]);
     assert!(status == 0 && err.contains("is freed in the background"), "{err}");
     assert!(cluster.run_ok(&["trash", "list"]).is_empty());
@@ -201,15 +208,18 @@ fn a_long_list_is_sorted_and_survives_a_closed_pipe() {
         "mkdir a; cd a; seq 8200 | xargs truncate -s 10; cd ..; rm -r a; mkdir a; echo new >a/77; \
          rm a/77",
     );
+
     let out = cluster.run_ok(&["trash", "list"]);
     let paths: Vec<&str> =
         out.lines().filter_map(|line| line.split_once("  /a/")).map(|(_, name)| name).collect();
     assert_eq!((paths.len(), paths.is_sorted()), (8201, true));
+
     let (status, _, err) = cluster.run_mfsctl(&["trash", "restore", "77"]);
     assert!(
         status == 0 && cluster.run_shell("cat a/77") == "new\n",
         "the newest of a path comes first: {err}"
     );
+
     let mut command = cluster.mfsctl_command(&["trash", "list"]);
     let mut child = command
         .stdout(std::process::Stdio::piped())
@@ -217,6 +227,7 @@ fn a_long_list_is_sorted_and_survives_a_closed_pipe() {
         .spawn()
         .unwrap();
     drop(child.stdout.take());
+
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
@@ -235,6 +246,7 @@ fn a_killed_restore_to_elsewhere_leaves_files_findable_by_their_old_paths() {
         command.kill().unwrap();
         command.wait().unwrap();
     }
+
     let strays = cluster.run_json(&["trash", "list", "/t"]).1["files"].as_array().unwrap().len();
     assert!(strays <= 3, "one each time at most: {strays}");
     cluster.run_mfsctl(&["trash", "restore", "/a", "--to", "/t"]);
@@ -249,6 +261,7 @@ fn the_same_command_finishes_an_interrupted_restore() {
         "for size in 1 10; do mkdir db; (cd db; seq 3000 | xargs truncate -s $size); rm -r db; \
          sleep 1; done",
     );
+
     let restore = ["trash", "restore", "/db", "--to", "/back"];
     // The master is suspended until the command is dead. It then executes what it had been sent by
     // that time. No program is started on the mount meanwhile, because it would wait for the master
@@ -261,6 +274,7 @@ fn the_same_command_finishes_an_interrupted_restore() {
         master.display(),
         watcher_started.display()
     );
+
     let mut command = std::thread::scope(|scope| {
         let held = scope.spawn(|| cluster.run_shell(&hold));
         assert!(
@@ -271,11 +285,13 @@ fn the_same_command_finishes_an_interrupted_restore() {
         held.join().unwrap();
         command
     });
+
     command.kill().unwrap();
     assert!(!command.wait().unwrap().success(), "it had ended");
     let (status, document) = cluster.run_json(&restore);
     assert_eq!((status, &document["older_left"]), (0, &3000.into()), "{document}");
     assert!(document["restored"].as_u64().unwrap() < 3000, "{}", document["restored"]);
+
     // One file may have been in flight. It is then in the trash under its new path.
     let back: usize = cluster.run_shell("find back -type f | wc -l").trim().parse().unwrap();
     assert!((2999..=3000).contains(&back), "{back}");
@@ -285,6 +301,7 @@ fn the_same_command_finishes_an_interrupted_restore() {
         "nothing beside another, and no folder in the folder"
     );
     assert_eq!(cluster.run_shell("find back -type f -size -10c"), "", "no older version");
+
     let mut state_files = std::fs::read_dir(cluster.dir().join("state/mfsctl"))
         .unwrap()
         .map(|file| file.unwrap().file_name());
@@ -335,6 +352,7 @@ fn the_first_of_a_hundred_thousand_rows_come_within_two_seconds() {
         "mkdir -p a/1; cd a/1; seq 1000 | xargs truncate -s 1000; cd ..; for d in $(seq 2 100); do \
          mfsmakesnapshot 1 $d; done; cd ..; rm -r a",
     );
+
     let seconds = |began: std::time::Instant| began.elapsed().as_secs_f64();
     for _ in 0..5 {
         let began = std::time::Instant::now();
@@ -345,6 +363,7 @@ fn the_first_of_a_hundred_thousand_rows_come_within_two_seconds() {
             .unwrap();
         let mut rows = BufReader::new(child.stdout.take().unwrap()).lines();
         assert!(rows.next().unwrap().unwrap().contains("/a/1/1"));
+
         let first = seconds(began);
         assert_eq!(rows.count(), 99_999);
         assert!(child.wait().unwrap().success());
@@ -354,6 +373,7 @@ fn the_first_of_a_hundred_thousand_rows_come_within_two_seconds() {
         );
         assert!(first < 2.0);
     }
+
     let began = std::time::Instant::now();
     cluster.run_ok(&["trash", "restore", "/a/[1-9]", "/a/10"]);
     eprintln!("trash restore of 10,000: {:.1} s", seconds(began));
@@ -383,6 +403,7 @@ fn a_killed_command_leaves_no_mount_and_no_connection() {
         command.kill().unwrap();
         command.wait().unwrap();
     }
+
     let (status, _) = cluster.run_json(&["trash", "restore", "/a"]);
     assert!(status == 0 || status == 1, "run again it ends well: {status}");
     assert_eq!(cluster.run_shell("ls a | wc -l"), "500\n");

@@ -85,6 +85,7 @@ pub fn assert_faults_under_load_lose_nothing(world: &LabWorld, load_writers: u64
         faults.iter().map(|name| scenarios::find_fault(name)).collect();
     let outcomes = runner.run_batch(&faults);
     print_outcomes(&outcomes);
+
     // The failures are repeated in full at the end, because the preceding output is long and people
     // read its tail.
     let failures = outcomes.iter().filter(|o| !o.violations.is_empty());
@@ -136,6 +137,7 @@ pub fn provision_or_attach() -> LabWorld {
         // With many files, the default would start a warm standby.
         world.edit_inventory("ha: {", "ha: {warm_standby: no, ");
     }
+
     many_files::provision_for_file_count(&mut world, file_count);
     if file_count > 0 {
         many_files::grow_to_file_count(&world, file_count);
@@ -170,6 +172,7 @@ pub fn run_chaos() -> bool {
         );
         return true;
     }
+
     let world = provision_or_attach();
     let mut runner = ChaosRunner::new(&world);
     runner.load_writers = env_number("LOAD", 0);
@@ -185,6 +188,7 @@ pub fn run_chaos() -> bool {
     } else {
         run_selected_scenarios(&runner, env_number("RUNS", 10), deadline, &report_path)
     };
+
     let failed = outcomes.iter().filter(|o| !o.violations.is_empty()).count();
     println!(
         "\n{} faults, {failed} with something wrong; {}",
@@ -250,6 +254,7 @@ fn run_selected_scenarios(
         [] => scenarios::catalogue(runner.has_warm_standby),
         names => names.iter().map(|name| scenarios::find_fault(name)).collect(),
     };
+
     // The results of scenarios that are not run now stay in the report.
     let mut recorded = saved_runs::load_outcomes(report_path, saved_runs::SELECTED_RUNS_EXTENSION);
     recorded.retain(|o| keeps_earlier_runs() || !selected.iter().any(|s| s.name == o.scenario));
@@ -259,6 +264,7 @@ fn run_selected_scenarios(
         Vec::new()
     };
     skip_used_kill_points(recorded.iter().chain(&random_runs));
+
     let mut outcomes = Vec::new();
     while Instant::now() < deadline {
         let count = |s: &FaultScenario| {
@@ -271,6 +277,7 @@ fn run_selected_scenarios(
         if least_run.is_empty() {
             break;
         }
+
         let batch = runner.run_batch(&least_run);
         print_outcomes(&batch);
         recorded.extend(batch.iter().cloned());
@@ -303,6 +310,7 @@ fn run_random_faults(
         Vec::new()
     };
     skip_used_kill_points(recorded.iter());
+
     let mut outcomes: Vec<FaultOutcome> = Vec::new();
     while recorded.len() < selected.len() && Instant::now() < deadline {
         let batch = runner.run_batch(

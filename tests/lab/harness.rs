@@ -154,6 +154,7 @@ impl LabWorld {
         fs::create_dir_all(&dir).unwrap();
         let source = dir.join("source.yaml");
         fs::write(&source, inventory).unwrap();
+
         let mut world = Self {
             name,
             variant: "",
@@ -175,6 +176,7 @@ impl LabWorld {
         let lab = Lab::open(&dirs, name).unwrap();
         let dir = std::env::temp_dir().join(format!("mfsctl-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
+
         let source = lab.inventory_file().display().to_string();
         let clock = Mutex::new((SystemTime::now(), Instant::now()));
         Self {
@@ -388,6 +390,7 @@ impl LabWorld {
             answers,
             line,
         ];
+
         let mut command =
             self.lab_network_command(home, "  UserKnownHostsFile ~/.ssh/known_hosts\n");
         wait_for_exit(
@@ -591,6 +594,7 @@ pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> Mfsc
             String::from_utf8_lossy(&text).into_owned()
         })
     };
+
     let stdout = reader(child.stdout.take().map(|s| Box::new(s) as Box<dyn Read + Send>));
     let stderr = reader(child.stderr.take().map(|s| Box::new(s) as Box<dyn Read + Send>));
     let status = loop {
@@ -604,6 +608,7 @@ pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> Mfsc
         }
         thread::sleep(Duration::from_millis(50));
     };
+
     let run = MfsctlRun {
         code: status.and_then(|s| s.code()),
         stdout: stdout.join().unwrap(),
@@ -616,6 +621,7 @@ pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> Mfsc
         run.stdout,
         run.stderr
     );
+
     run.log(args);
     run
 }

@@ -50,6 +50,7 @@ echo half >/etc/mfs/.mfsctl.aB3xYz; printf 'MFSM NEW' | tee /data/drbd/mfs/metad
     apply_remedy(&cluster, "stale-metadata");
     cluster.run_on_node(1, "echo notes >/data/drbd/notes");
     apply_remedy(&cluster, "mount-point-not-empty");
+
     // If the volume has been mounted meanwhile, the same command moves nothing.
     cluster.run_on_node(1, "echo notes >/data/drbd/notes");
     let (_, remedy) = find_reported_finding(&cluster, "mount-point-not-empty").unwrap();

@@ -172,6 +172,7 @@ fn the_guard_refuses_a_disk_that_got_users_or_data_after_the_plan() {
             .unwrap()
             .contains(&format!("(pid {}) has it open", std::process::id()))
     );
+
     drop(open);
     let claimed = File::options().read(true).custom_flags(O_EXCL).open(&disk.device).unwrap();
     assert!(guard_refusal(&disk).unwrap().contains("has it open exclusively"));
@@ -206,10 +207,12 @@ fn data_that_mfsctl_left_on_a_disk_need_no_overwrite() {
         !is_formatted(&disk) && guard_refusal(&disk).is_some(),
         "only that node knows the data"
     );
+
     cluster.run_on_node(2, "rm /usr/local/sbin/mkfs.ext4");
     let text = provision_chunkserver(&cluster, &[]);
     assert!(is_formatted(&disk), "{text}");
     assert_eq!(cluster.run_on_node(2, "ls /var/lib/mfsctl/formatting"), "");
+
     // Erases the disk as `remove-cluster --delete-data` does.
     cluster.run_on_node(2, &format!("umount /mnt/mfs1; wipefs -qa {}", disk.device));
     assert!(!is_formatted(&disk));
@@ -238,10 +241,12 @@ fn the_mount_point_of_an_unmounted_disk_is_never_filled_with_chunks() {
             "mkdir /mnt/mfs1; install -d -o mfs /mnt/mfs2; {mount} /mnt/mfs1; {mount} /mnt/mfs2"
         ),
     );
+
     let text = provision_chunkserver(&cluster, &[]);
     let all = "/mnt/mfs1 /mnt/mfs2 /srv/plain";
     assert_eq!(usable_after_boot(&cluster, all), "/mnt/mfs1\n/mnt/mfs2\n/srv/plain\n", "{text}");
     cluster.run_on_node(2, "umount /mnt/mfs1 /mnt/mfs2");
+
     let text = provision_chunkserver(&cluster, &[]);
     assert_eq!(cluster.run_on_node(2, "stat -c %U /mnt/mfs1"), "root\n", "{text}");
     assert!(
@@ -249,6 +254,7 @@ fn the_mount_point_of_an_unmounted_disk_is_never_filled_with_chunks() {
         "{text}"
     );
     assert_eq!(usable_after_boot(&cluster, all), "/srv/plain\n");
+
     // One disk is replaced, the other is given up.
     cluster.run_on_node(2, &format!("{mount} /mnt/mfs1"));
     let text = provision_chunkserver(&cluster, &["--overwrite", "node3:/mnt/mfs2"]);

@@ -52,6 +52,7 @@ fn assert_commands_work(node: &mut dyn Transport, shell: &str) {
         "{shell}"
     );
     assert_eq!(output.stderr_text(), "", "{shell}");
+
     for status in [0, 1, 7, 124, 255] {
         let output = node
             .run(&CommandRequest::script(&format!("echo out; printf err >&2; exit {status}")))
@@ -62,6 +63,7 @@ fn assert_commands_work(node: &mut dyn Transport, shell: &str) {
             "{shell}"
         );
     }
+
     let environment = node
         .run(&CommandRequest::new([
             "sh",
@@ -71,6 +73,7 @@ fn assert_commands_work(node: &mut dyn Transport, shell: &str) {
         .unwrap()
         .stdout_text();
     assert_eq!(environment, "0022\nC\n/usr/sbin/mkfs.ext4\n", "{shell}");
+
     let long = "x'!\\\n".repeat(20_000);
     let output = node
         .run(&CommandRequest {
@@ -107,6 +110,7 @@ fn every_shell_with_a_greeting_runs_every_command() {
             prompts: Arc::new(NoPrompt),
             ..SshOptions::default()
         };
+
         let node = &cluster.nodes[0];
         let target = ConnectionTarget {
             name: node.name.clone(),
@@ -136,12 +140,14 @@ printf 'root ALL=(ALL) ALL\\nadmin ALL=(ALL) ALL\\n' >/etc/sudoers";
     let cluster =
         NamespaceCluster::boot(&[(&bash, ""), (&fish, ""), (&tcsh, ""), (admin, sudo)], "/dev/sdb");
     let first = cluster.run_ok(&["provision", "--only", "names", "--yes"]);
+
     for index in 0..4 {
         assert!(
             cluster.run_on_node(index, "cat /etc/hosts").contains("172.16.0.47 mfsmaster\n"),
             "{first}"
         );
     }
+
     let again = cluster.run_ok(&["provision", "--only", "names", "--yes"]);
     assert!(again.contains("othing to do"), "{again}");
 }

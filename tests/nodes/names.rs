@@ -29,6 +29,7 @@ fn the_names_survive_cloud_init() {
         cluster.run_on_node(index, boot);
         assert!(cluster.run_on_node(index, "cat /etc/hosts").contains("172.16.0.47 mfsmaster\n"));
     }
+
     let again = cluster.run_ok(&["provision", "--only", "names", "--yes"]);
     assert!(again.contains("othing to do"), "{again}");
 }
@@ -56,6 +57,7 @@ fn editing_the_hosts_file_preserves_its_content_owner_and_symlink() {
         mv /etc/hosts /srv/hosts; ln -s /srv/hosts /etc/hosts; chown daemon /srv/hosts; chmod 664 /srv/hosts";
     let cluster = NamespaceCluster::boot(&[("", ""), ("", ""), (hosts, "")], "/dev/sdb");
     cluster.run_ok(&["provision", "--only", "names", "--yes"]);
+
     let output = cluster.run_on_node(
         2,
         "stat -c '%U %a' /srv/hosts; grep -c ads /srv/hosts; tail -n 4 /srv/hosts; readlink \

@@ -70,16 +70,19 @@ impl NamespaceNode {
         let netns =
             format!("mfsn-{}-{}", NUMBER.fetch_add(1, Ordering::SeqCst), std::process::id());
         run_tool(&["ip", "netns", "add", &netns]);
+
         let staging_dir = TempDir::new().unwrap();
         for file in ["host", "client.pub"] {
             fs::copy(keys.join(file), staging_dir.path().join(file)).unwrap();
         }
+
         fs::write(staging_dir.path().join("before"), setup_script).unwrap();
         fs::write(
             staging_dir.path().join("sshd_config"),
             format!("{extra_sshd_config}\n{SSHD_CONFIG}"),
         )
         .unwrap();
+
         let mut command = Command::new("ip");
         command.args([
             "netns",
@@ -102,6 +105,7 @@ impl NamespaceNode {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
+
         let mut child = command.spawn().unwrap();
         let log = Arc::new(Mutex::new(String::new()));
         let lines = BufReader::new(child.stderr.take().unwrap());
@@ -111,6 +115,7 @@ impl NamespaceNode {
                 *log_writer.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
             }
         });
+
         let node = Self { name: name.to_owned(), address: address.to_owned(), netns, child, log };
         let deadline = Instant::now() + Duration::from_secs(30);
         while !node.log.lock().unwrap().contains("Server listening") {
@@ -194,6 +199,7 @@ impl NamespaceCluster {
                 &path(name),
             ]);
         }
+
         fs::copy(path("client"), path(".ssh/id_ed25519")).unwrap();
         let key = fs::read_to_string(path("host.pub")).unwrap();
         fs::write(path(".ssh/known_hosts"), format!("172.16.0.* {key}")).unwrap();
@@ -219,6 +225,7 @@ impl NamespaceCluster {
             let booting: Vec<_> = NODES.iter().zip(nodes).map(start).collect();
             booting.into_iter().map(|node| node.join().unwrap()).collect()
         });
+
         let mut inventory = format!(
             "name: mfs\n\
              vip: 172.16.0.47\n\
@@ -230,6 +237,7 @@ impl NamespaceCluster {
              exports: [{{network: 172.16.0.0/24, path: /, options: [rw]}}]\n\
              nodes:\n"
         );
+
         for ((node, (_, _, roles)), (_, ssh)) in booted.iter().zip(NODES).zip(nodes) {
             let netns = node.netns_path();
             inventory += &format!(
@@ -239,6 +247,7 @@ impl NamespaceCluster {
                 netns.display()
             );
         }
+
         fs::write(home.path().join("inventory.yaml"), &inventory).unwrap();
         Self { nodes: booted, home, inventory }
     }
@@ -258,6 +267,7 @@ impl NamespaceCluster {
             node.run_ip(&format!("addr del {}/32 dev eth0", node.address));
             node.run_ip(&format!("addr add {}/24 dev eth0", node.address));
         }
+
         // The kernel reports the carrier of a link up to a second late.
         let deadline = Instant::now() + Duration::from_secs(30);
         let is_up = |node: &NamespaceNode, link: &str| {
@@ -341,6 +351,7 @@ impl NamespaceCluster {
             "-o",
             "LogLevel=ERROR",
         ];
+
         let parts: [&[&str]; 3] = [
             &["ip", "netns", "exec", &node.netns, "ssh", "-i", &key],
             &ssh_options,
@@ -353,11 +364,13 @@ impl NamespaceCluster {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
+
         std::io::Write::write_all(
             &mut child.stdin.take().unwrap(),
             format!("echo @@@\n{script}").as_bytes(),
         )
         .unwrap();
+
         let text = String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout).into_owned();
         text.split_once("@@@\n").map_or(text.clone(), |(_, script_output)| script_output.to_owned())
     }

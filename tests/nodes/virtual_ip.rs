@@ -43,6 +43,7 @@ fn provision_refuses_the_address_of_another_host() {
         ),
         ""
     );
+
     let accepted = cluster.run_ok(&[&PROVISION[..], &["--accept", "virtual-ip"]].concat());
     assert!(
         accepted.contains("warning: another host answers")
@@ -64,6 +65,7 @@ fn doctor_distinguishes_a_master_from_a_foreign_host_with_the_virtual_ip() {
         };
         report["findings"].as_array().unwrap().iter().find(is_about_probe).map(ToString::to_string)
     };
+
     cluster.nodes[0].run_ip(&format!("addr add {VIP}/24 dev eth0"));
     assert_eq!(finding(), None);
     router.run_ip(&format!("addr add {VIP}/24 dev switch"));
@@ -124,6 +126,7 @@ fn inventory_init_refuses_the_address_of_the_router() {
         command.args(arguments.split(' ')).current_dir(cluster.home.path());
         command.env("HOME", cluster.home.path()).env_remove("SSH_AUTH_SOCK").output().unwrap()
     };
+
     assert_refused(&init("--vip 172.16.0.1"), ROUTER_MAC);
     for arguments in ["--vip 172.16.0.47", "--vip 172.16.0.1 --accept virtual-ip"] {
         let output = init(arguments);

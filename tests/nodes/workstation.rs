@@ -28,22 +28,26 @@ fn the_ssh_configuration_is_applied_as_ssh_reads_it() {
             node.name, node.address
         );
     }
+
     fs::write(path("inventory.yaml"), inventory).unwrap();
     fs::create_dir_all(path(".ssh/sites/one")).unwrap();
     fs::write(path(".ssh/sites/one/config"), "IdentityFile ~/.ssh/mine\n").unwrap();
     fs::rename(path(".ssh/id_ed25519"), path(".ssh/mine")).unwrap();
     fs::remove_file(path(".ssh/known_hosts")).unwrap();
     fs::write(path(".ssh/config"), config).unwrap();
+
     let output = cluster.run_mfsctl_with_home_as_root(&["provision", "--only", "names", "--yes"]);
     assert!(output.status.success(), "{}", combined_output(&output));
     assert!(!path(".ssh/known_hosts").exists());
     assert!(cluster.run_on_node(1, "cat /etc/hosts").contains("172.16.0.47 mfsmaster\n"));
+
     // The error output of a failing `ProxyCommand` is shown.
     fs::write(
         path(".ssh/config"),
         "Host *\nProxyCommand sh -c 'echo no way through >&2; exit 1'\n",
     )
     .unwrap();
+
     let output = cluster.run_mfsctl_with_home_as_root(&["provision", "--only", "names", "--yes"]);
     assert!(
         !output.status.success()
@@ -61,6 +65,7 @@ fn a_certificate_beside_the_key_is_used() {
     let path = |name: &str| cluster.home.path().join(name).display().to_string();
     let run = || cluster.run_mfsctl(&["provision", "--only", "names", "--dry-run"]);
     assert!(!run().status.success(), "the plain key is not trusted");
+
     for kind in ["ed25519", "ecdsa", "rsa"] {
         let _ = fs::remove_file(path(".ssh/id_ed25519"));
         run_tool(&["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", &path(".ssh/id_ed25519")]);
@@ -75,6 +80,7 @@ fn a_certificate_beside_the_key_is_used() {
             "root",
             &path(".ssh/id_ed25519.pub"),
         ]);
+
         let output = run();
         assert!(
             !combined_output(&output).contains("refused"),

@@ -30,6 +30,7 @@ fn side_reports_the_metadata_or_why_they_cannot_be_read() {
     .unwrap();
     node.write("data/mfs/changelog.1.mfs", "17: 1700000000|CREATE(1,a)\n");
     node.write("data/mfs/changelog.0.mfs", "18: 1700000001|CREATE(1,b)\n19: 17000");
+
     let reported = volume_side::parse_volume_side(&node.ha_stdout(&["side"])).unwrap();
     assert_eq!(
         (reported.read_error, reported.metadata.len(), reported.changes.len()),
@@ -39,6 +40,7 @@ fn side_reports_the_metadata_or_why_they_cannot_be_read() {
         (reported.metadata[0].version, reported.metadata[0].id.as_deref()),
         (Some(19), Some("6b031fcafe27e63d"))
     );
+
     let standby = MasterSandbox::without_witnesses("node2");
     standby.set_in_sync("Secondary/Primary");
     assert!(

@@ -131,17 +131,20 @@ fn run_shellcheck(scripts: &[NamedScript]) -> Vec<ShellcheckFinding<'_>> {
         )
         .unwrap();
     }
+
     let processes = thread::available_parallelism().map_or(1, usize::from).min(scripts.len());
     let check_batch = |first: usize| {
         let mut shellcheck = Command::new("shellcheck");
         shellcheck
             .args(["--norc", "--format", "json1"])
             .args((first..scripts.len()).step_by(processes).map(|index| index.to_string()));
+
         let output = shellcheck
             .env_remove("SHELLCHECK_OPTS")
             .current_dir(&directory)
             .output()
             .expect("shellcheck: install the package shellcheck");
+
         // 1 means that it has findings.
         assert!(
             matches!(output.status.code(), Some(0 | 1)),
@@ -150,6 +153,7 @@ fn run_shellcheck(scripts: &[NamedScript]) -> Vec<ShellcheckFinding<'_>> {
         );
         serde_json::from_slice::<ShellcheckOutput>(&output.stdout).unwrap().comments
     };
+
     let comments: Vec<ShellcheckComment> = thread::scope(|scope| {
         let batches: Vec<_> =
             (0..processes).map(|first| scope.spawn(move || check_batch(first))).collect();
@@ -200,6 +204,7 @@ fn render_survey_probes() -> Vec<NamedScript> {
         .filter(|node| roles.insert(&node.roles))
         .flat_map(|node| survey::node_probes(&cluster, node));
     let distinct = probes.filter(|probe| texts.insert(probe.script.clone()));
+
     // Real values cause these two: a quoted inner script, and a list with one element. Both stay
     // enabled for the same lines in the source.
     let disabled = "# shellcheck disable=SC2016,SC2043";
@@ -285,6 +290,7 @@ fn faults_are_found_in_every_way_of_writing_a_script() {
         #[cfg(test)]
         mod tests { const SAMPLE: &str = "rm $1/test"; }
     "##;
+
     for (name, text) in [
         ("lib.rs", root),
         ("child.rs", r#"custom!(NAME => "rm $1/macro");"#),
@@ -292,6 +298,7 @@ fn faults_are_found_in_every_way_of_writing_a_script() {
     ] {
         fs::write(directory.path().join(name), text).unwrap();
     }
+
     let scripts: Vec<NamedScript> =
         find_scripts(&[directory.path().join("lib.rs")]).iter().map(NamedScript::from).collect();
     let mut findings: Vec<String> = run_shellcheck(&scripts)
@@ -299,6 +306,7 @@ fn faults_are_found_in_every_way_of_writing_a_script() {
         .map(|finding| format!("SC{} {}", finding.code, finding.line))
         .collect();
     findings.sort();
+
     let expected = [
         r#"SC2086 if [ -e "$1" ] && [ -e $1/called ]; then :; fi"#,
         r#"SC2086 rm "$from_file" $1/included"#,

@@ -33,6 +33,7 @@ fn all_scripts_pass_shellcheck() {
     for name in ["mfs-ha-vrrp", "mfs-maintenance"] {
         assert_script_is_clean(name, &read(name));
     }
+
     let apt = read("apt-lists.sh");
     let mounted = read("mfs-mounted.sh");
     let replace = read("replace.sh");
@@ -79,6 +80,7 @@ fn scripts_that_changed_are_a_new_generation() {
         installation::GENERATION_LINE.lines().map(installation::script_generation).max().unwrap();
     let recorded = std::fs::read_to_string(record_path).unwrap();
     let current = format!("{generation} {sum}\n");
+
     if recorded != current && std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(
             "playbooks/files/generation.sh",
@@ -88,6 +90,7 @@ fn scripts_that_changed_are_a_new_generation() {
         std::fs::write(record_path, format!("{} {sum}\n", generation + 1)).unwrap();
         return;
     }
+
     assert_eq!(
         recorded, current,
         "the program or its scripts have changed: run `UPDATE_DOCS=1 cargo test --test integration \
@@ -120,9 +123,11 @@ fn the_keepalived_check_returns_at_once_on_a_change_and_otherwise_rarely() {
         let status = vrrp.env("MFS_HA_VRRP_RUN", node.path("run")).status().unwrap();
         (status.code(), node.read("calls").lines().count())
     };
+
     assert_eq!((run_check(), run_check()), ((Some(1), 0), (Some(1), 17)));
     node.write("changes", "");
     assert_eq!(run_check(), (Some(0), 3));
+
     // The script waits without starting a process, whichever shell the system uses.
     assert_eq!(node.ha_exit_status(&["prepare"]), 0);
     node.write("calls", "");
@@ -130,14 +135,17 @@ fn the_keepalived_check_returns_at_once_on_a_change_and_otherwise_rarely() {
     vrrp.args(["playbooks/files/mfs-ha-vrrp", "serving"])
         .env("PATH", &path)
         .env("S", node.dir.path());
+
     let mut vrrp = crate::shipped::sandbox::ChildGuard(
         vrrp.env("MFS_HA_VRRP_RUN", node.path("run")).spawn().unwrap(),
     );
     std::thread::sleep(Duration::from_millis(1500));
     assert!(vrrp.0.try_wait().unwrap().is_none(), "nothing has changed");
+
     node.write("run/serving", "0\n");
     let begin = Instant::now();
     assert_eq!(vrrp.0.wait().unwrap().code(), Some(1));
+
     // Without a change it ends after 17 seconds.
     assert!(
         begin.elapsed() < Duration::from_secs(8) && node.read("calls").is_empty(),

@@ -32,6 +32,7 @@ fn a_master_that_is_about_to_serve_is_reported() {
         4,
         "another one does not help"
     );
+
     node.set_serving();
     for (unit, expected) in
         [("activating", "node1 checks the metadata"), ("active", "node1 loads the metadata")]
@@ -39,10 +40,12 @@ fn a_master_that_is_about_to_serve_is_reported() {
         node.write("unit", &format!("{unit}\n"));
         assert_eq!(wait_serving(&node, "Connection refused"), (1, expected.to_owned()));
     }
+
     node.write("unit", "inactive\n");
     assert_eq!(wait_serving(&node, "Connection refused").0, 4, "nobody starts it");
     node.write("run/busy", "");
     assert_eq!(wait_serving(&node, "Connection refused"), (1, "node1 takes over".to_owned()));
+
     // The master has lost the virtual IP while it loads.
     node.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n");
     node.write("proc/net/tcp", "  sl\n");
@@ -58,6 +61,7 @@ fn the_reason_is_reported_if_no_master_is_about_to_serve() {
         "run/fault",
         "99999999 promotion failed: mfsmaster stopped: see journalctl -u moosefs-master\n",
     );
+
     let fault = "fault: promotion failed: mfsmaster stopped: see journalctl -u moosefs-master";
     let nobody = format!("no master is active yet; node1: not healthy: {fault}");
     assert_eq!(run_serving_script(&node, "No route to host", &["wait-serving", "0"]), (4, nobody));
@@ -65,6 +69,7 @@ fn the_reason_is_reported_if_no_master_is_about_to_serve() {
         run_serving_script(&node, "No route to host", &["await", "serving", "1"]),
         (3, fault.to_owned())
     );
+
     let all = node.run_mfsctl_script(
         include_str!("../../playbooks/files/mfs-serving.sh"),
         &["wait-serving", "0"],
@@ -75,6 +80,7 @@ fn the_reason_is_reported_if_no_master_is_about_to_serve() {
         lossy_text(&all.stdout)
     );
     assert_eq!(node.ha_exit_status(&["hold", "60", "new switch"]), 0);
+
     let paused = "no master is active yet; node1: automatic failover is paused: new switch";
     assert_eq!(
         run_serving_script(&node, "No route to host", &["wait-serving", "0"]),

@@ -29,6 +29,7 @@ fn exit_statuses_signals_and_both_outputs_come_back() {
                 ("out\n", "err\n")
             );
         }
+
         for signal in ["KILL", "TERM", "SEGV"] {
             let output = node
                 .run(&CommandRequest::new(["sh", "-c", &format!("ulimit -c 0; kill -{signal} $$")]))
@@ -39,6 +40,7 @@ fn exit_statuses_signals_and_both_outputs_come_back() {
                 "a killed command must not read as success"
             );
         }
+
         assert_eq!(
             node.run(&CommandRequest::new(["/no/such/program"])).unwrap().exit,
             CommandExit::Code(127)
@@ -62,6 +64,7 @@ fn arguments_and_bytes_arrive_unchanged() {
         let argv = ["printf", "%s\\0"].into_iter().chain(odd);
         let output = node.run(&CommandRequest::new(argv)).unwrap();
         assert_eq!(output.stdout_text().split_terminator('\0').collect::<Vec<_>>(), odd);
+
         let bytes = node.run(&CommandRequest::new(["printf", r"\377\376\000\200x"])).unwrap();
         assert_eq!(bytes.stdout, b"\xff\xfe\0\x80x");
         assert!(bytes.stdout_text().contains('\u{fffd}'));
@@ -104,6 +107,7 @@ fn five_mebibytes_of_input_arrive_and_may_be_ignored() {
             .run(&CommandRequest { stdin: input.clone(), ..CommandRequest::new(["cat"]) })
             .unwrap();
         assert!(echoed.stdout == input, "{} bytes came back", echoed.stdout.len());
+
         let ignored = node
             .run(&CommandRequest {
                 stdin: input,
@@ -148,6 +152,7 @@ fn the_nodes_deadline_ends_a_command_and_its_children() {
             "ours, not the node's, ended it: {:?}",
             started.elapsed()
         );
+
         wait_until_processes_end(&mut node, "sleep 61");
         // A command that ignores TERM is killed 5 s later.
         let deaf = CommandRequest::new(["sh", "-c", "trap '' TERM; sleep 62; sleep 62"])
@@ -227,6 +232,7 @@ fn a_stream_is_delivered_live_and_leaves_no_process_behind() {
                 if pieces >= 5 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
             assert!(matches!(end, Ok(StreamOutcome::Stopped)), "{end:?}");
+
             let text = String::from_utf8(text).unwrap();
             assert!(text.starts_with(&format!("{marker} 1\n{marker} 2\n")), "{text}");
             assert!(started.elapsed() < Duration::from_secs(30), "{:?}", started.elapsed());
@@ -252,11 +258,13 @@ fn a_stream_ends_by_itself_at_its_deadline_and_with_its_connection() {
             (output.exit.clone(), output.stderr_text().as_str()),
             (CommandExit::Code(7), "why\n")
         );
+
         let late = node.stream(
             &endless_printer("stream-late").with_timeout(Duration::from_secs(1)),
             &mut go_on,
         );
         assert!(matches!(late, Err(RemoteError::Timeout { .. })), "{late:?}");
+
         wait_until_processes_end(&mut node, "stream-late");
         // The callback is called for a silent stream too, so that it can stop the stream.
         let mut calls = 0;
@@ -266,6 +274,7 @@ fn a_stream_ends_by_itself_at_its_deadline_and_with_its_connection() {
                 assert!(piece.is_empty());
                 if calls == 4 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
+
         assert!(matches!(quiet, Ok(StreamOutcome::Stopped)), "{quiet:?}");
         // The operator's machine goes away, and the remaining processes see the end of their stdin.
         let mut other = server.connect();
@@ -291,6 +300,7 @@ fn a_command_started_in_advance_runs_while_the_connection_serves_others() {
             ..CommandRequest::new(["sh", "-c", "touch \"$1\"; wc -c; exit 7", "sh", &seen])
         };
         node.start_in_background(&ahead).unwrap();
+
         let waits = "until [ -e \"$1\" ]; do sleep 0.02; done; echo seen; cat >/dev/null";
         assert_eq!(
             node.start_held_command(
@@ -304,6 +314,7 @@ fn a_command_started_in_advance_runs_while_the_connection_serves_others() {
             node.run(&CommandRequest::new(["echo", "another"])).unwrap().stdout_text(),
             "another\n"
         );
+
         let output = node.run(&ahead).unwrap();
         assert_eq!((output.stdout_text().trim(), output.exit), ("300000", CommandExit::Code(7)));
         std::fs::remove_file(&seen).unwrap();
@@ -340,6 +351,7 @@ fn held_and_ordinary_commands_share_one_connection() {
         };
         let mut node = remote::ssh::SshConnector::new(options).connect(&server.target()).unwrap();
         assert!(node.send_line("x").is_err(), "nothing is held yet");
+
         let heard = server.home.path().join("heard").display().to_string();
         let script = "echo ready; while read -r line; do echo \"$line\" >>$0; [ \"$line\" = bye ] \
                       && exit 4; done; echo closed >>$0";
@@ -347,6 +359,7 @@ fn held_and_ordinary_commands_share_one_connection() {
             node.start_held_command(&CommandRequest::new(["sh", "-c", script, &heard])).unwrap(),
             "ready"
         );
+
         node.send_line("one").unwrap();
         let hears_two = "until [ \"$(grep -c alive \"$0\")\" -ge 2 ]; do sleep 0.05; done";
         assert!(
@@ -357,6 +370,7 @@ fn held_and_ordinary_commands_share_one_connection() {
             .unwrap()
             .success()
         );
+
         let received = || std::fs::read_to_string(&heard).unwrap();
         assert!(received().starts_with("one\n"), "{:?}", received());
         let during_run = received().matches("alive\n").count();
@@ -390,10 +404,12 @@ fn a_server_with_low_max_sessions_runs_many_commands_in_sequence() {
         for _ in 0..60 {
             assert!(node.run(&CommandRequest::new(["true"])).unwrap().success());
         }
+
         let server =
             SshdSandbox::start(&SshdSetup { config: "MaxSessions 1", ..SshdSetup::default() });
         let mut node = server.connect();
         node.start_held_command(&held).unwrap();
+
         let error = node.run(&CommandRequest::new(["true"])).unwrap_err();
         assert!(
             matches!(&error, RemoteError::Settings { reason, .. } if reason.contains("MaxSessions")),
@@ -415,6 +431,7 @@ fn a_held_command_ends_with_the_connection_and_may_fail_to_start() {
             &server.home.path().display().to_string(),
         ]);
         assert_eq!(node.start_held_command(&held).unwrap(), "in use by anna");
+
         drop(node);
         let ended = server.home.path().join("ended");
         wait_until("the held command ends with its connection", || ended.exists());
@@ -426,6 +443,7 @@ fn a_held_command_ends_with_the_connection_and_may_fail_to_start() {
             error.to_string().contains("Code(9)") && error.to_string().contains("no lock here"),
             "{error}"
         );
+
         let silent = CommandRequest::new(["sleep", "64"]).with_timeout(Duration::from_secs(1));
         assert!(matches!(node.start_held_command(&silent), Err(RemoteError::Timeout { .. })));
         assert!(node.run(&CommandRequest::new(["true"])).unwrap().success());
@@ -439,14 +457,17 @@ fn assert_tcp_tunnel_works(node: &mut Box<dyn Transport>) {
     let mut stream = node.open_tcp("127.0.0.1", start_echo_server(), timeout).unwrap();
     let sent: Vec<u8> = (0..200_000_u32).map(|n| n.to_le_bytes()[0]).collect();
     stream.write_all(&sent).unwrap();
+
     let mut back = vec![0; sent.len()];
     stream.read_exact(&mut back).unwrap();
     assert!(back == sent);
     drop(stream);
+
     // The peer sends nothing, so the deadline ends the wait.
     let mut silent =
         node.open_tcp("127.0.0.1", start_echo_server(), Duration::from_secs(2)).unwrap();
     assert_eq!(silent.read(&mut [0; 10]).unwrap_err().kind(), std::io::ErrorKind::TimedOut);
+
     drop(silent);
     // The peer sends first, and then closes.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -456,6 +477,7 @@ fn assert_tcp_tunnel_works(node: &mut Box<dyn Transport>) {
     let mut received = Vec::new();
     node.open_tcp("127.0.0.1", port, timeout).unwrap().read_to_end(&mut received).unwrap();
     assert_eq!(received, b"\0\nbye");
+
     other.join().unwrap();
     let closed = node.open_tcp("127.0.0.1", free_port(), timeout).err().unwrap();
     assert!(matches!(closed, RemoteError::Refused { .. }), "{closed}");
@@ -515,6 +537,7 @@ fn tcp_goes_through_a_node_that_forbids_forwarding() {
             assert_tcp_tunnel_works(&mut node);
             assert_tunnel_times_out(node.as_mut());
             assert!(!node.needs_reconnect());
+
             // The connection stays idle for longer than its connect timeout.
             let mut stream =
                 node.open_tcp("127.0.0.1", start_echo_server(), Duration::from_secs(1)).unwrap();
@@ -544,6 +567,7 @@ fn a_tunnel_through_a_command_ends_with_the_ssh_connection() {
         let mut stream =
             node.open_tcp("127.0.0.1", start_echo_server(), Duration::from_secs(5)).unwrap();
         assert_ne!(grep_process_list(&mut other, "/dev/tcp/"), "0\n");
+
         other.run(&CommandRequest::new(["kill", "-KILL", pid.trim()])).unwrap();
         wait_until_processes_end(&mut other, "/dev/tcp/");
         assert!(stream.read(&mut [0; 1]).is_err());

@@ -27,6 +27,7 @@ END
 chmod 755 /usr/local/sbin/systemctl
 echo '127.0.0.1 localhost # {UNKNOWN_SECRET}' >hosts; mount --bind hosts /etc/hosts"#
     );
+
     SshdSandbox::start(&SshdSetup {
         setup_script: &before,
         config: "PasswordAuthentication yes",
@@ -97,10 +98,12 @@ fn no_secret_is_logged_at_the_most_verbose_level() {
                 "json",
             ],
         );
+
         serde_json::from_slice::<serde_json::Value>(&output.stdout)
             .expect("standard output is one JSON document");
         let log = log_lines(&output);
         assert_no_secret(&log);
+
         for expected in [
             &format!(
                 "ssh: connecting node=node3 address=127.0.0.1:{} user=asks attempt=1",
@@ -131,6 +134,7 @@ fn an_operators_command_is_logged_only_by_size() {
             (output.status.code(), output.stdout.as_slice()),
             (Some(3), format!("{UNKNOWN_SECRET}\n").as_bytes())
         );
+
         let log = log_lines(&output);
         assert_no_secret(&log);
         assert!(

@@ -35,6 +35,7 @@ fn run_mfsctl_as(server: &SshdSandbox, user: &str, args: &[&str], input: &str) -
         .env("HOME", server.home.path())
         .env("PATH", std::env::var_os("PATH").unwrap())
         .current_dir(server.home.path());
+
     let mut child = command
         .args(args)
         .stdin(Stdio::piped())
@@ -65,6 +66,7 @@ fn a_command_runs_on_one_node_or_many() {
         let one =
             run(&["exec", "node3", "--", "sh", "-c", "id -un; echo \"$0\" >&2; exit 3", "a b"], "");
         assert_eq!(one, (Some(3), "root\n".to_owned(), "a b\n".to_owned()));
+
         let (code, out, err) = run(&["exec", "masters", "--", "printf", "a\\nb\\033[2J\\n"], "");
         let mut lines: Vec<&str> = out.lines().collect();
         lines.sort_unstable();
@@ -76,6 +78,7 @@ fn a_command_runs_on_one_node_or_many() {
             run(&["exec", "node3", "--stdin", "--", "sh", "-s"], "echo from here\n").1,
             "from here\n"
         );
+
         let (code, out, _) = run(
             &["exec", "node3,node4", "--format", "json", "--timeout", "1s", "--", "sleep", "20"],
             "",
@@ -105,11 +108,13 @@ fn ssh_passes_stdin_stdout_and_stderr_through() {
             ],
             "hello\n",
         );
+
         assert_eq!(end, (Some(4), "got hello\n".to_owned(), "err\n".to_owned()));
         assert_eq!(
             run(&["ssh", "node1"], "echo $((6 * 7))\nexit 5\n"),
             (Some(5), "42\n".to_owned(), String::new())
         );
+
         let (code, _, err) = run(&["ssh", "node9"], "");
         assert!(code == Some(2) && err.contains("its nodes are node1"), "{err}");
     });
@@ -159,6 +164,7 @@ fn ctrl_c_reaches_a_command_that_prints_without_end() {
         let mut piece = [0; 4096];
         let mut since = None;
         let mut pressed = false;
+
         loop {
             // Reads more slowly than the node prints, as terminals do, so that output is always
             // pending.
@@ -167,6 +173,7 @@ fn ctrl_c_reaches_a_command_that_prints_without_end() {
             if count == 0 {
                 break;
             }
+
             last.extend_from_slice(&piece[..count]);
             last.drain(..last.len().saturating_sub(100));
             if last.windows(3).any(|w| w == b"y\r\n") {
@@ -178,6 +185,7 @@ fn ctrl_c_reaches_a_command_that_prints_without_end() {
                 assert!(printing < Duration::from_secs(40), "it still prints");
             }
         }
+
         child.wait().unwrap();
         assert!(
             pressed && String::from_utf8_lossy(&last).contains("over"),
@@ -200,11 +208,13 @@ fn ctrl_c_at_a_prompt_stops_prompting_and_restores_the_terminal() {
         let mut screen = child.stdout.take().unwrap();
         let mut printed = String::new();
         let mut piece = [0; 4096];
+
         while !printed.contains("passphrase of ") {
             let count = screen.read(&mut piece).unwrap();
             assert!(count > 0, "{printed}");
             printed.push_str(&String::from_utf8_lossy(&piece[..count]));
         }
+
         // The prompt appears a moment before the echo is turned off.
         let terminal = printed.lines().next().unwrap();
         wait_until("the terminal is silent", || {
@@ -212,6 +222,7 @@ fn ctrl_c_at_a_prompt_stops_prompting_and_restores_the_terminal() {
             String::from_utf8_lossy(&modes.stdout).split_whitespace().any(|mode| mode == "-echo")
         });
         keys.write_all(b"\x03").unwrap();
+
         let mut rest = Vec::new();
         screen.read_to_end(&mut rest).unwrap();
         child.wait().unwrap();
@@ -227,6 +238,7 @@ fn init_inspects_a_machine_before_writing_an_inventory() {
         let machine = format!("root@127.0.0.1:{}", server.port);
         let config = format!("Host *\n  IdentityFile {}\n", key_path("ed25519").display());
         std::fs::write(server.ssh_dir().join("config"), config).unwrap();
+
         let args = [
             "-i",
             "new.yaml",
@@ -238,6 +250,7 @@ fn init_inspects_a_machine_before_writing_an_inventory() {
             "--format",
             "json",
         ];
+
         let (code, out, err) = decode_output(&run_mfsctl(&server, &args, ""));
         let document: serde_json::Value = serde_json::from_str(&out).unwrap();
         assert!(
@@ -245,6 +258,7 @@ fn init_inspects_a_machine_before_writing_an_inventory() {
                 && document["machines"][0]["disks"].is_array(),
             "{out}"
         );
+
         // One machine is not a cluster. That is reported, and nothing is written.
         assert_eq!((code, &document["error"]["kind"]), (Some(2), &"input".into()), "{err}");
         assert!(!server.home.path().join("new.yaml").exists());

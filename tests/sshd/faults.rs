@@ -101,6 +101,7 @@ fn a_command_whose_operator_died_ends_at_its_deadline() {
                 .with_timeout(Duration::from_secs(10));
         let mut other = server.connect();
         expect_connection_lost(&mut node, &request);
+
         let mut count = || {
             other
                 .run(&CommandRequest::new([
@@ -142,11 +143,13 @@ fn a_server_that_replies_immediately_is_not_considered_silent() {
                 .status()
                 .unwrap()
         };
+
         // The server inherits the real-time priority. If a container forbids it, the server runs
         // first only by chance.
         schedule("--fifo", "1");
         let server = SshdSandbox::start_default();
         schedule("--other", "0");
+
         let mut node = short_timeout_connector(&server).connect(&server.target()).unwrap();
         assert!(
             node.run(&CommandRequest::new(["sleep", "9"]).with_timeout(Duration::from_secs(60)))
@@ -244,6 +247,7 @@ fn a_cut_network_is_lost_in_mid_command_and_while_idle() {
                 .unwrap(),
             "ok"
         );
+
         let mut sending = connector.connect(&target).unwrap();
         let name = inside.0.clone();
         let cutter = std::thread::spawn(move || {
@@ -251,12 +255,14 @@ fn a_cut_network_is_lost_in_mid_command_and_while_idle() {
             run_tool(&["ip", "-n", &name, "link", "set", "lo", "down"]);
         });
         let started = Instant::now();
+
         // Input that is never read fills every buffer on the way.
         let request =
             CommandRequest { stdin: vec![0; 32 << 20], ..CommandRequest::new(["sleep", "30"]) };
         expect_connection_lost(&mut sending, &request);
         cutter.join().unwrap();
         assert!(started.elapsed() < Duration::from_secs(15), "{:?}", started.elapsed());
+
         for (node, what) in [(&mut held, "held"), (&mut idle, "idle")] {
             wait_until(&format!("the end of the {what} one is seen"), || {
                 node.keep_alive().is_err()
@@ -280,6 +286,7 @@ fn a_server_that_penalises_this_address_is_distinguished_from_a_broken_one() {
                 let _ = stream.unwrap().write_all(b"Not allowed at this time\r\n");
             }
         });
+
         let home = tempfile::tempdir().unwrap();
         let place = home.path().to_owned();
         let options = SshOptions {
@@ -289,6 +296,7 @@ fn a_server_that_penalises_this_address_is_distinguished_from_a_broken_one() {
             prompts: Arc::new(NoPrompt),
             ..SshOptions::default()
         };
+
         let target = ConnectionTarget {
             name: "node1".into(),
             host: "127.0.0.1".into(),
@@ -316,10 +324,12 @@ fn a_pause_of_the_caller_does_not_count_as_silence_of_the_server() {
                 .unwrap(),
             "ok"
         );
+
         for _ in 0..2 {
             node.keep_alive().unwrap();
             std::thread::sleep(Duration::from_millis(4500));
         }
+
         node.keep_alive().unwrap();
         node.run(&CommandRequest::new(["true"])).unwrap();
         // The same holds for a connection that has no held command and reads nothing in between.

@@ -55,6 +55,7 @@ fn a_changed_key_is_a_distinct_error_even_if_new_keys_are_accepted() {
             assert!(error.hint().unwrap().contains("ssh-keygen -f"), "{error}");
             assert_eq!(fs::read_to_string(&file).unwrap(), known_hosts_line(&name, other));
         }
+
         fs::write(
             &file,
             known_hosts_line(&name, "host_ed25519")
@@ -62,6 +63,7 @@ fn a_changed_key_is_a_distinct_error_even_if_new_keys_are_accepted() {
                 + &known_hosts_line("*", "host_ed25519"),
         )
         .unwrap();
+
         let error = expect_connect_error(&server.connector(), &server.target());
         assert!(error.to_string().contains("is revoked in") && error.hint().is_none(), "{error}");
     });
@@ -75,6 +77,7 @@ fn hashed_plain_and_listed_names_are_known_in_any_of_several_files() {
         let file = server.ssh_dir().join("known_hosts");
         run_tool(&["ssh-keygen", "-q", "-H", "-f", &file.display().to_string()]);
         assert!(fs::read_to_string(&file).unwrap().starts_with("|1|"));
+
         connects();
         // An unreadable file is skipped.
         fs::create_dir(server.ssh_dir().join("known_hosts2")).unwrap();
@@ -86,12 +89,14 @@ fn hashed_plain_and_listed_names_are_known_in_any_of_several_files() {
         fs::remove_file(server.ssh_dir().join("known_hosts2")).unwrap();
         fs::write(&file, known_hosts_line("127.0.0.1", "host_ed25519")).unwrap();
         connects();
+
         // A different key under the plain host name belongs to port 22, not to this port.
         fs::write(&file, known_hosts_line("127.0.0.1", "host2_ed25519")).unwrap();
         assert!(matches!(
             expect_connect_error(&server.connector(), &server.target()),
             RemoteError::HostKeyUnknown { .. }
         ));
+
         let own = server.home.path().join("own");
         fs::write(
             &own,
@@ -112,6 +117,7 @@ fn a_revoked_key_is_refused_from_a_list_and_from_a_krl() {
         let file = server.home.path().join("revoked");
         fs::write(server.ssh_dir().join("config"), format!("RevokedHostKeys {}\n", file.display()))
             .unwrap();
+
         let reason = || expect_connect_error(&server.connector(), &server.target()).to_string();
         assert!(reason().contains("No such file"));
         for (name, good) in [("host2_ed25519", true), ("host_ed25519", false)] {
@@ -130,6 +136,7 @@ fn a_revoked_key_is_refused_from_a_list_and_from_a_krl() {
                 } else {
                     fs::write(&file, &list).unwrap();
                 }
+
                 if good {
                     server.connect();
                 } else {
@@ -137,6 +144,7 @@ fn a_revoked_key_is_refused_from_a_list_and_from_a_krl() {
                 }
             }
         }
+
         fs::write(&file, "rubbish\n").unwrap();
         assert!(reason().contains("line 1 is not a public key"));
     });
@@ -151,18 +159,21 @@ fn an_alias_is_known_without_the_port() {
         let accepting_connector =
             SshConnector::new(SshOptions { accept_new_host_keys: true, ..server.options() });
         fs::write(&file, known_hosts_line("storage1", "host2_ed25519")).unwrap();
+
         let error = expect_connect_error(&accepting_connector, &server.target());
         assert!(
             error.to_string().contains("HOST KEY CHANGED")
                 && error.hint().unwrap().contains("-R storage1`"),
             "{error}"
         );
+
         fs::remove_file(&file).unwrap();
         accepting_connector.connect(&server.target()).unwrap();
         assert_eq!(
             fs::read_to_string(&file).unwrap(),
             known_hosts_line("storage1", "host_ed25519")
         );
+
         fs::write(&file, known_hosts_line(&format!("[storage1]:{}", server.port), "host_ed25519"))
             .unwrap();
         server.connect();
@@ -195,6 +206,7 @@ fn a_server_with_a_certificate_is_verified_by_its_plain_key() {
             let authority = key_path("other").display().to_string();
             let public = public.display().to_string();
             run_tool(&["ssh-keygen", "-q", "-s", &authority, "-I", "host", "-h", &public]);
+
             let config = format!("HostCertificate {}", dir.path().join("host-cert.pub").display());
             let server = SshdSandbox::start(&SshdSetup {
                 config: &config,
@@ -202,6 +214,7 @@ fn a_server_with_a_certificate_is_verified_by_its_plain_key() {
                 ..SshdSetup::default()
             });
             server.connect();
+
             let file = server.ssh_dir().join("known_hosts");
             let known = fs::read_to_string(&file).unwrap();
             fs::remove_file(&file).unwrap();
@@ -225,14 +238,17 @@ fn sixteen_threads_save_one_new_key_once() {
                 scope.spawn(|| connector.connect(&server.target()).map(drop).unwrap());
             }
         });
+
         let file = server.ssh_dir().join("known_hosts");
         assert_eq!(
             fs::read_to_string(&file).unwrap(),
             known_hosts_line(&format!("[127.0.0.1]:{}", server.port), "host_ed25519")
         );
+
         let mode =
             |path: &std::path::Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&server.ssh_dir()), mode(&file)), (0o700, 0o600));
+
         // The new entry is not appended to a last line that lacks its newline.
         fs::write(&file, known_hosts_line("elsewhere", "host2_ed25519").trim_end()).unwrap();
         connector.connect(&server.target()).unwrap();
@@ -256,6 +272,7 @@ fn without_a_known_hosts_file_an_accepted_key_is_valid_for_this_run() {
             connector.connect(&target).unwrap();
             assert!(!std::path::Path::new("none").exists());
         }
+
         // `StrictHostKeyChecking` in the operator's configuration applies too, but a changed key is
         // still refused.
         let config = |text: &str| fs::write(server.ssh_dir().join("config"), text).unwrap();
@@ -263,6 +280,7 @@ fn without_a_known_hosts_file_an_accepted_key_is_valid_for_this_run() {
         config("StrictHostKeyChecking accept-new\n");
         server.connect();
         assert!(server.ssh_dir().join("known_hosts").exists());
+
         config("StrictHostKeyChecking no\n");
         let name = format!("[127.0.0.1]:{}", server.port);
         fs::write(server.ssh_dir().join("known_hosts"), known_hosts_line(&name, "host2_ed25519"))

@@ -36,11 +36,13 @@ fn keys_of_all_usual_kinds_work() {
                 &ConnectionTarget { identities: vec![key_path(name)], ..server.target() },
             );
         }
+
         // Keys are also found at their default path and through the SSH configuration.
         let bare = ConnectionTarget { identities: Vec::new(), ..server.target() };
         let copy = server.ssh_dir().join("id_ed25519");
         fs::copy(key_path("ed25519"), &copy).unwrap();
         assert_login_works(&server.connector(), &bare);
+
         fs::remove_file(&copy).unwrap();
         let config = format!(
             "Host elsewhere\nUser x\nHost node1\nHostName 127.0.0.1\nUser root\nPort {}\n\
@@ -67,6 +69,7 @@ fn a_refused_login_lists_every_attempted_method() {
         let open = server.home.path().join("open");
         fs::copy(key_path("ed25519"), &open).unwrap();
         fs::set_permissions(&open, fs::Permissions::from_mode(0o644)).unwrap();
+
         let identities = vec![key_path("other"), open, "/no/such/key".into(), key_path("locked")];
         let target =
             ConnectionTarget { identities, password: Some("wrong".into()), ..server.target() };
@@ -74,6 +77,7 @@ fn a_refused_login_lists_every_attempted_method() {
         let options = SshOptions { agent: Some(agent.socket.clone()), ..server.options() };
         let error = expect_connect_error(&SshConnector::new(options), &target);
         assert!(error.hint().unwrap().contains("authorized_keys"));
+
         let tried = attempted_methods(error);
         for part in [
             "agent other",
@@ -85,6 +89,7 @@ fn a_refused_login_lists_every_attempted_method() {
         ] {
             assert!(tried.contains(part), "{part} not in: {tried}");
         }
+
         assert!(!tried.contains("wrong"), "{tried}");
         let none = ConnectionTarget { identities: Vec::new(), ..server.target() };
         let only_keys = SshdSandbox::start(&SshdSetup {
@@ -162,6 +167,7 @@ fn every_identity_of_the_agent_is_tried() {
             &SshConnector::new(options.clone()),
             &ConnectionTarget { identities: Vec::new(), ..server.target() },
         );
+
         // The agent has the configured key, which is offered first, because this server allows only
         // one attempt.
         let strict =
@@ -173,6 +179,7 @@ fn every_identity_of_the_agent_is_tried() {
             &SshConnector::new(options.clone()),
             &ConnectionTarget { identities: vec![by_public_half], ..strict.target() },
         );
+
         let error = expect_connect_error(
             &SshConnector::new(options),
             &ConnectionTarget { identities: Vec::new(), ..strict.target() },
@@ -182,6 +189,7 @@ fn every_identity_of_the_agent_is_tried() {
             tried.contains("the server closed the connection"),
             "too many attempts must be called so: {tried}"
         );
+
         // A missing agent does not prevent the login.
         let options = SshOptions { agent: Some("/no/such/agent".into()), ..server.options() };
         assert_login_works(&SshConnector::new(options), &server.target());
@@ -239,6 +247,7 @@ fn the_prompt_names_a_node_with_different_passwords() {
             .map(|s| known_hosts_line(&format!("[127.0.0.1]:{}", s.port), "host_ed25519"))
             .concat();
         fs::write(first.ssh_dir().join("known_hosts"), known).unwrap();
+
         let (connector, prompts) =
             first.connector_with_answers(&[PASSWORD, PASSWORD, OTHER_PASSWORD, OTHER_PASSWORD]);
         let one = ConnectionTarget { identities: Vec::new(), ..first.target_as("asks") };
@@ -246,6 +255,7 @@ fn the_prompt_names_a_node_with_different_passwords() {
         for target in [&one, &two, &one, &two] {
             assert_login_works(&connector, target);
         }
+
         let questions = [
             "login password of asks",
             "sudo password of asks",
@@ -275,6 +285,7 @@ fn further_prompts_of_a_server_are_shown_verbatim() {
             &connector,
             &ConnectionTarget { identities: Vec::new(), ..server.target() },
         );
+
         let asked = prompts.questions.lock().unwrap().clone();
         assert_eq!(asked.len(), 4, "{asked:?}");
         assert!(
@@ -338,6 +349,7 @@ fn a_server_may_want_a_key_and_a_password() {
                     ..server.target()
                 },
             );
+
             let agent = TestSshAgent::start_with_keys(&["ed25519", "rsa"]);
             let prompts = ScriptedPrompt::new(&[PASSWORD]);
             let options = SshOptions {
@@ -392,6 +404,7 @@ fn the_agents_key_of_a_configured_identity_is_tried_first_without_a_pub_file() {
             SshdSandbox::start(&SshdSetup { config: "MaxAuthTries 1", ..SshdSetup::default() });
         let agent =
             TestSshAgent::start_with_keys(&["other", "host2_ed25519", "host_ecdsa", "ecdsa"]);
+
         // The key is encrypted, so that only the agent can use it. Its public half is stored in the
         // clear.
         let identity = server.home.path().join("mine");
@@ -407,6 +420,7 @@ fn the_agents_key_of_a_configured_identity_is_tried_first_without_a_pub_file() {
             "-f",
             &identity.display().to_string(),
         ]);
+
         let options = SshOptions { agent: Some(agent.socket.clone()), ..server.options() };
         assert_login_works(
             &SshConnector::new(options),
@@ -423,6 +437,7 @@ fn a_certificate_in_the_agent_belongs_to_its_configured_key() {
         let server = SshdSandbox::start(&SshdSetup { config: &config, ..SshdSetup::default() });
         let mine = server.home.path().join("mine").display().to_string();
         fs::copy(key_path("other"), &mine).unwrap();
+
         let public = format!("{mine}.pub");
         fs::copy(key_path("other.pub"), &public).unwrap();
         crate::sshd::server::run_tool(&[
@@ -436,6 +451,7 @@ fn a_certificate_in_the_agent_belongs_to_its_configured_key() {
             "root",
             &public,
         ]);
+
         let agent = TestSshAgent::start_with_keys(&[&mine]);
         fs::remove_file(&mine).unwrap();
         fs::write(server.ssh_dir().join("config"), "IdentitiesOnly yes\n").unwrap();
@@ -476,6 +492,7 @@ fn a_refused_login_is_not_tried_again_at_once() {
                 ..server.target()
             },
         );
+
         // The log is read asynchronously. Once this line is there, all earlier ones are too.
         wait_until("the log is complete", || server.log_text().contains("Accepted publickey"));
         let log = server.log_text();
@@ -500,6 +517,7 @@ fn concurrent_identical_logins_cause_only_one_failed_attempt() {
             }
         });
         assert_login_works(&connector, &server.target());
+
         wait_until("the log is complete", || server.log_text().contains("Accepted publickey"));
         let log = server.log_text();
         assert_eq!(log.matches("Failed publickey").count(), 1, "{log}");

@@ -24,11 +24,13 @@ fn closed_ports_black_holes_and_unknown_names_are_distinguished() {
             &ConnectionTarget { port: Some(closed), ..server.target() },
         );
         assert_eq!(error.to_string(), format!("node1: connection refused by 127.0.0.1:{closed}"));
+
         let name = expect_connect_error(
             &connector,
             &ConnectionTarget { host: "no-such-host.invalid".into(), ..server.target() },
         );
         assert!(matches!(&name, RemoteError::Unreachable { .. }), "{name}");
+
         // Packets to a neighbour that does not exist are silently dropped.
         let black_hole = TestNetns::new("dark");
         let ip = |words: &str| {
@@ -39,11 +41,13 @@ fn closed_ports_black_holes_and_unknown_names_are_distinguished() {
                     .collect::<Vec<_>>(),
             )
         };
+
         ip("link add hole type veth peer name end");
         ip("addr add 10.99.0.1/24 dev hole");
         ip("link set hole up");
         ip("link set end up");
         ip("neigh add 10.99.0.2 lladdr 02:00:00:00:00:99 dev hole");
+
         let into = |host: &str| ConnectionTarget {
             host: host.into(),
             netns: Some(black_hole.path()),
@@ -60,11 +64,13 @@ fn closed_ports_black_holes_and_unknown_names_are_distinguished() {
             format!("node1: unreachable: no answer from 10.99.0.2:{} within 1 s", server.port)
         );
         assert!(started.elapsed() < Duration::from_secs(30));
+
         let error = expect_connect_error(&connector, &into("10.98.0.2"));
         assert!(
             matches!(&error, RemoteError::Unreachable { reason, .. } if reason.contains("unreachable")),
             "{error}"
         );
+
         let error = expect_connect_error(
             &connector,
             &ConnectionTarget { netns: Some("/run/netns/mfst-none".into()), ..server.target() },
@@ -116,6 +122,7 @@ fn only_the_connecting_thread_enters_the_namespace() {
             expect_connect_error(&server.connector(), &server.target()),
             RemoteError::Refused { .. }
         ));
+
         let target = ConnectionTarget { netns: Some(inside.path()), ..server.target() };
         let mut node = server.connector().connect(&target).unwrap();
         assert_eq!(here(), before);
@@ -142,6 +149,7 @@ fn a_jump_host_carries_sessions_that_are_otherwise_out_of_reach() {
             .map(|s| known_hosts_line(&format!("[127.0.0.1]:{}", s.port), "host_ed25519"))
             .concat();
         fs::write(hidden.ssh_dir().join("known_hosts"), known).unwrap();
+
         let connector = hidden.connector();
         let through = |jump: String| ConnectionTarget {
             jump: Some(jump),
@@ -161,6 +169,7 @@ fn a_jump_host_carries_sessions_that_are_otherwise_out_of_reach() {
                         ]))
                         .unwrap();
                     assert_eq!((big.stdout.len(), big.stderr.len()), (3_000_000, 3_000_000));
+
                     let echoed = node
                         .run(&CommandRequest {
                             stdin: vec![7; 1_000_000],
@@ -175,6 +184,7 @@ fn a_jump_host_carries_sessions_that_are_otherwise_out_of_reach() {
             jump_host.log.lock().unwrap().contains("Accepted publickey"),
             "the jump host must have been used"
         );
+
         // Two jump hosts in a row, from the SSH configuration.
         fs::write(hidden.ssh_dir().join("config"), format!("Host *\nProxyJump {jump},{jump}\n"))
             .unwrap();
@@ -184,12 +194,14 @@ fn a_jump_host_carries_sessions_that_are_otherwise_out_of_reach() {
             matches!(&error, RemoteError::Settings { reason, .. } if reason.contains("loop")),
             "{error}"
         );
+
         fs::remove_file(hidden.ssh_dir().join("config")).unwrap();
         connector
             .connect(&through(format!("{jump},{jump}")))
             .unwrap()
             .run(&CommandRequest::new(["true"]))
             .unwrap();
+
         // Errors on the route name the jump host.
         let closed = ConnectionTarget { port: Some(free_port()), ..through(jump.clone()) };
         let error = expect_connect_error(&connector, &closed);
@@ -197,6 +209,7 @@ fn a_jump_host_carries_sessions_that_are_otherwise_out_of_reach() {
             matches!(&error, RemoteError::Unreachable { reason, .. } if reason.contains("jump host 127.0.0.1")),
             "{error}"
         );
+
         let error = expect_connect_error(
             &connector,
             &through(format!("denied@127.0.0.1:{}", jump_host.port)),
@@ -227,6 +240,7 @@ fn bind_address_and_bind_interface_set_the_source_address() {
                 "{line}"
             );
         }
+
         for (line, reason) in
             [("BindAddress 10.99.0.8", "assign"), ("BindInterface none9", "does not exist")]
         {
@@ -275,6 +289,7 @@ fn a_jump_hosts_password_has_its_own_prompt() {
             .map(|s| known_hosts_line(&format!("[127.0.0.1]:{}", s.port), "host_ed25519"))
             .concat();
         fs::write(node.ssh_dir().join("known_hosts"), known).unwrap();
+
         let (connector, prompts) = node.connector_with_answers(&[PASSWORD, PASSWORD]);
         let jump = Some(format!("root@127.0.0.1:{}", jump_host.port));
         connector
@@ -294,6 +309,7 @@ fn thirty_two_sessions_at_once_get_past_max_startups() {
             config: "MaxStartups 3:30:10",
             ..SshdSetup::default()
         });
+
         // More concurrent logins than the server accepts, so that it certainly drops some
         // connections.
         let connector = SshConnector::new(SshOptions { logins_per_host: 16, ..server.options() });
@@ -310,6 +326,7 @@ fn thirty_two_sessions_at_once_get_past_max_startups() {
                 .map(|e| e.to_string())
                 .collect()
         });
+
         assert!(failures.is_empty(), "{} of 32: {failures:?}", failures.len());
         let log = server.log_text();
         assert!(
@@ -354,6 +371,7 @@ fn concurrent_proxy_commands_are_limited() {
         );
         fs::write(server.ssh_dir().join("config"), format!("ProxyCommand sh -c '{script}'\n"))
             .unwrap();
+
         let connector = server.connector();
         std::thread::scope(|scope| {
             for last in 1..=24 {
@@ -363,6 +381,7 @@ fn concurrent_proxy_commands_are_limited() {
                 scope.spawn(move || expect_connect_error(connector, &target));
             }
         });
+
         let concurrency: Vec<usize> = fs::read_to_string(at.join("seen"))
             .unwrap()
             .lines()

@@ -104,6 +104,7 @@ pub fn key_dir() -> &'static Path {
                 let _ = fs::remove_dir_all(old.path());
             }
         }
+
         let dir = std::env::temp_dir().join(format!("mfsctl-sshd-keys-{}", std::process::id()));
         fs::create_dir(&dir).unwrap();
         let make = |name: &str, kind: &str, passphrase: &str| {
@@ -113,10 +114,12 @@ pub fn key_dir() -> &'static Path {
         for name in ["ed25519", "other", "host_ed25519", "host2_ed25519"] {
             make(name, "ed25519", "");
         }
+
         make("host_ecdsa", "ecdsa", "");
         make("ecdsa", "ecdsa", "");
         make("rsa", "rsa", "");
         make("locked", "ed25519", PASSPHRASE);
+
         let old = dir.join("locked_pem").display().to_string();
         run_tool(&[
             "ssh-keygen",
@@ -202,11 +205,13 @@ impl SshdSandbox {
         ] {
             require_program(program, package);
         }
+
         let home = TempDir::new().unwrap();
         let dir = home.path();
         fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
         fs::create_dir(dir.join(".ssh")).unwrap();
         write_account_files(dir);
+
         let authorized: String =
             ["ed25519", "ecdsa", "rsa", "locked", "locked_pem"].map(read_public_key).concat();
         fs::write(dir.join("authorized"), authorized).unwrap();
@@ -222,6 +227,7 @@ impl SshdSandbox {
              UseDNS no\n",
             setup.config
         );
+
         config += &format!(
             "PermitRootLogin yes\n\
              UsePAM yes\n\
@@ -236,6 +242,7 @@ impl SshdSandbox {
             let before = fs::read_to_string(&file).unwrap_or_default();
             fs::write(file, before + &known).unwrap();
         }
+
         fs::write(dir.join("sshd_config"), config).unwrap();
         let script = format!(
             "set -e; mount --make-rprivate /; mount -t proc proc /proc; mount -t tmpfs tmpfs /run; mkdir /run/sshd /run/lock
@@ -247,6 +254,7 @@ impl SshdSandbox {
             before = setup.setup_script,
             sshd = sshd.display()
         );
+
         let mut command = match setup.netns {
             Some(name) => {
                 let mut command = Command::new("nsenter");
@@ -256,6 +264,7 @@ impl SshdSandbox {
             None => Command::new("unshare"),
         };
         command.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", &script]);
+
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -270,6 +279,7 @@ impl SshdSandbox {
                 *log_writer.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
             }
         });
+
         let server = Self { port, home, child, log };
         let deadline = Instant::now() + Duration::from_secs(60);
         while !server.log_text().contains("Server listening") {
@@ -364,6 +374,7 @@ fn write_account_files(dir: &Path) {
     let mut shadow =
         format!("root:{PASSWORD_HASH}:19000:0:99999:7:::\n") + &without_root(read("/etc/shadow"));
     let mut group = read("/etc/group");
+
     for (uid, user) in (64001..).zip(USERS) {
         passwd += &format!("{user}:x:{uid}:{uid}::/tmp:/bin/sh\n");
         shadow += &format!("{user}:{PASSWORD_HASH}:19000:0:99999:7:::\n");
@@ -424,6 +435,7 @@ impl TestSshAgent {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
+
         while UnixStream::connect(&socket).is_err() {
             thread::sleep(Duration::from_millis(5));
         }

@@ -28,6 +28,7 @@ fn assert_root_commands_work(mut node: Box<dyn Transport>) {
         (output.stdout_text().as_str(), output.stderr_text().as_str(), output.exit),
         ("out\n", "err\n", CommandExit::Code(7))
     );
+
     let odd =
         node.run(&CommandRequest::new(["printf", "%s|", "a b", "", "'", "$x", "a\nb"])).unwrap();
     assert_eq!(odd.stdout_text(), "a b||'|$x|a\nb|");
@@ -35,6 +36,7 @@ fn assert_root_commands_work(mut node: Box<dyn Transport>) {
     let echoed =
         node.run(&CommandRequest { stdin: input.clone(), ..CommandRequest::new(["cat"]) }).unwrap();
     assert!(echoed.stdout == input, "{} of {} bytes", echoed.stdout.len(), input.len());
+
     // The command is longer than an SSH packet. Its arguments still arrive unchanged, and the input
     // after them.
     for length in [31_000, 34_700, 100_000] {
@@ -45,15 +47,18 @@ fn assert_root_commands_work(mut node: Box<dyn Transport>) {
         };
         assert!(node.run(&request).unwrap().stdout_text() == format!("{long}input"), "{length}");
     }
+
     let empty = node.run(&CommandRequest::new(["wc", "-c"])).unwrap();
     assert_eq!(empty.stdout_text().trim(), "0", "nothing but the command's own input may arrive");
     let killed =
         node.run(&CommandRequest::new(["sh", "-c", "ulimit -c 0; kill -SEGV $$"])).unwrap();
     assert_ne!(killed.exit, CommandExit::Code(0));
+
     let late = CommandRequest::new(["sleep", "65"]).with_timeout(Duration::from_secs(1));
     assert!(matches!(node.run(&late), Err(RemoteError::Timeout { .. })));
     let long = format!("id -u; cat >/dev/null # {}", "y".repeat(50_000));
     assert_eq!(node.start_held_command(&CommandRequest::new(["sh", "-c", &long])).unwrap(), "0");
+
     node.send_line("hello").unwrap();
     assert!(node.run(&CommandRequest::new(["true"])).unwrap().success());
 }
@@ -78,11 +83,13 @@ fn sudo_works_with_a_configured_or_prompted_password() {
         let given =
             ConnectionTarget { sudo_password: Some(PASSWORD.into()), ..server.target_as("asks") };
         assert_root_commands_work(server.connector().connect(&given).unwrap());
+
         let (connector, prompts) = server.connector_with_answers(&["wrong", PASSWORD]);
         for _ in 0..2 {
             let mut node = connector.connect(&server.target_as("asks")).unwrap();
             assert_eq!(node.run(&CommandRequest::new(["id", "-u"])).unwrap().stdout_text(), "0\n");
         }
+
         assert_eq!(prompts.prompt_count(), 2);
         assert_eq!(prompts.questions.lock().unwrap()[0], "sudo password of asks");
         // The login password is tried for sudo, and need not be the right one.
@@ -91,6 +98,7 @@ fn sudo_works_with_a_configured_or_prompted_password() {
             ..server.target_as("asks")
         };
         server.connector().connect(&login(PASSWORD)).unwrap();
+
         let (connector, prompts) = server.connector_with_answers(&[PASSWORD]);
         connector.connect(&login("wrong")).unwrap();
         assert_eq!(prompts.prompt_count(), 1);
@@ -111,6 +119,7 @@ fn a_wrong_sudo_password_is_not_tried_again_at_once() {
             sudo_failure_reason(expect_connect_error(&connector, &given)),
             "wrong sudo password"
         );
+
         let change = format!(
             "sed 's,^asks:[^:]*,asks:{OTHER_PASSWORD_HASH},' /etc/shadow >/run/changed; cat \
              /run/changed >/etc/shadow"
@@ -145,6 +154,7 @@ fn the_sudo_password_is_invisible_to_processes_and_never_becomes_input() {
                 "cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ | tr '\\0' '\\n'",
             ]))
             .unwrap();
+
         assert!(all.stdout_text().contains("sudo") && !all.stdout_text().contains(PASSWORD));
         let sudoers = "printf 'root ALL=(ALL) ALL\\nasks ALL=(ALL) NOPASSWD: ALL\\n' >/etc/sudoers";
         assert!(node.run(&CommandRequest::new(["sh", "-c", sudoers])).unwrap().success());
@@ -218,6 +228,7 @@ fn each_sudo_refusal_has_its_own_message() {
             sudo_failure_reason(expect_connect_error(&connector, &server.target_as("tty")))
                 .contains("requiretty")
         );
+
         let noexec = SshdSandbox::start(&SshdSetup {
             setup_script: "echo 'Defaults noexec' >>sudoers",
             ..SshdSetup::default()
@@ -229,6 +240,7 @@ fn each_sudo_refusal_has_its_own_message() {
                     .contains("noexec")
             );
         }
+
         let without = SshdSandbox::start(&SshdSetup {
             setup_script: "mount --bind /dev/null /usr/bin/sudo",
             ..SshdSetup::default()
@@ -240,6 +252,7 @@ fn each_sudo_refusal_has_its_own_message() {
             )),
             "sudo is not installed"
         );
+
         let no_shell = SshdSandbox::start(&SshdSetup {
             setup_script: "sed '/^free:/s,/bin/sh,/bin/false,' passwd >changed; cat changed \
                            >passwd",

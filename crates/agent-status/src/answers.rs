@@ -85,6 +85,7 @@ mod tests {
             assert_eq!(outcome.to_string(), text);
             assert_eq!(TrialOutcome::parse(text), Some(outcome));
         }
+
         assert_eq!(TrialOutcome::parse("crashes"), None);
         for (holder, text) in [
             (VoteHolder::Nobody, "nobody"),

@@ -215,6 +215,7 @@ mod tests {
         ] {
             assert_eq!(VolumeProblem::from_legacy_message(message), problem, "{message}");
         }
+
         // 04b1f27b
         let export = "the export of /shop to * would be left out: can't find user named 'shop' \
                       (line 4 of /etc/mfs/mfsexports.cfg)";

@@ -59,6 +59,7 @@ pub fn verify_checksums(dir: &Path) -> Result<(), ArchiveError> {
         })?;
         listed.insert(name, sum);
     }
+
     if !listed.contains_key(super::MANIFEST_FILE) {
         return Err(damaged_error(&path, "it does not list the manifest"));
     }
@@ -68,6 +69,7 @@ pub fn verify_checksums(dir: &Path) -> Result<(), ArchiveError> {
             return Err(damaged_error(&dir.join(&name), "it is not part of the backup"));
         }
     }
+
     // A manifest past the limit is refused before it is hashed.
     let manifest = dir.join(super::MANIFEST_FILE);
     read_record(&manifest).map_err(io_error_at(&manifest))?;

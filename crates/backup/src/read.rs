@@ -40,10 +40,12 @@ pub fn read_metadata_directory(path: &Path) -> io::Result<MetadataDirectory> {
         if !is_metadata_or_changelog(&name) || !is_safe_file_name(&name) {
             continue;
         }
+
         // Symbolic links are followed, as mfsmaster follows them.
         let Some(stat) = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file) else {
             continue;
         };
+
         let kind = MetadataFileKind::from_name(&name);
         let content = read_file_content(&entry.path(), kind, &stat)
             .unwrap_or_else(|e| FileSummary::Unread(e.to_string()));
@@ -55,6 +57,7 @@ pub fn read_metadata_directory(path: &Path) -> io::Result<MetadataDirectory> {
             content,
         });
     }
+
     directory.files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(directory)
 }
@@ -82,6 +85,7 @@ pub fn find_conflicting_changelogs(
             range,
         )
     };
+
     let mut conflicts = Vec::new();
     for (n, (first, range)) in logs.iter().enumerate() {
         for (second, other) in logs.iter().skip(n + 1) {

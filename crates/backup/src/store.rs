@@ -78,6 +78,7 @@ impl BackupStore {
             .mode(0o600)
             .open(&path)
             .map_err(io_error_at(&path))?;
+
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|e| match e {
             rustix::io::Errno::WOULDBLOCK => ArchiveError::Busy(dir.to_owned()),
             other => io_error_at(&path)(other.into()),
@@ -248,6 +249,7 @@ pub fn list_backups(dir: &Path, cluster: &str) -> Result<Vec<StoredBackup>, Arch
             backups.push(StoredBackup { proof: RestoreProof::read(&path), path, manifest });
         }
     }
+
     backups.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(backups)
 }
@@ -351,6 +353,7 @@ mod tests {
         let partial = store.begin_backup().unwrap();
         partial.create_file("x").unwrap();
         assert_eq!(sorted_file_names(dir.path()).len(), 2, "beside the lock");
+
         drop(partial);
         assert_eq!(sorted_file_names(dir.path()), [LOCK_FILE], "given up in order");
         let interrupted = store.begin_backup().unwrap();
@@ -364,6 +367,7 @@ mod tests {
             [LOCK_FILE, "prod-20261123T120000Z"],
             "cut off without a chance, then removed by the next"
         );
+
         // Not a directory: it cannot be removed as one.
         fs::write(dir.path().join(format!("{PARTIAL_PREFIX}busy")), b"").unwrap();
         BackupStore::open(dir.path()).expect("what cannot be removed now stops no backup");

@@ -57,6 +57,7 @@ pub fn check_restore_output(
         }
         None => return Err(Inconclusive(format!("the restore gave no result: {log_tail}"))),
     }
+
     let restored = field("head")
         .and_then(|value| value.split_once('|'))
         .and_then(|(head, seal)| MetadataSummary::from_probe_fields(head, seal));
@@ -71,6 +72,7 @@ pub fn check_restore_output(
             manifest.version
         )));
     }
+
     let id = restored.file_system_id().map(|id| format!("{id:016x}"));
     if let Some(expected_id) = manifest.id.as_ref().filter(|_| id != manifest.id) {
         return Err(BadBackup(format!(

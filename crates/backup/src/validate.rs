@@ -65,10 +65,12 @@ pub fn validate_and_trim_copy(
             log.tail = ChangelogTail::Clean;
         }
     }
+
     let Some((_, best)) = metadata::best_restore_source(std::slice::from_ref(&local_dir), spec.id)
     else {
         return Ok(Err(explain_missing_metadata(&local_dir, spec)));
     };
+
     let (kept, dropped): (Vec<MetadataDirectoryEntry>, Vec<MetadataDirectoryEntry>) = local_dir
         .files
         .into_iter()
@@ -77,6 +79,7 @@ pub fn validate_and_trim_copy(
     for file in dropped {
         std::fs::remove_file(copy_dir.join(&file.name))?;
     }
+
     let mut degraded = Vec::new();
     if let Some(missing) = best.missing {
         degraded.push(format!(
@@ -84,6 +87,7 @@ pub fn validate_and_trim_copy(
             best.next_version
         ));
     }
+
     for name in &best.doubtful {
         degraded.push(format!("{name} is damaged inside: a restore may refuse it"));
     }
@@ -93,6 +97,7 @@ pub fn validate_and_trim_copy(
              master"
         ));
     }
+
     if let Some(version) = spec.min_version.filter(|version| best.next_version < *version) {
         degraded.push(format!(
             "it reaches version {}, {} behind the master's {version}",
@@ -100,6 +105,7 @@ pub fn validate_and_trim_copy(
             version - best.next_version
         ));
     }
+
     Ok(Ok(CopiedMetadata {
         best,
         degraded,

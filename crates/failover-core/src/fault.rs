@@ -78,6 +78,7 @@ impl FailoverCore {
         {
             return;
         }
+
         if exited {
             if self.can_restart_master() {
                 self.runtime.master_restarted_at = Some(self.now);

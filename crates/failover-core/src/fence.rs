@@ -53,6 +53,7 @@ impl FailoverCore {
             self.persistent.newest_without_votes = true;
             self.emit(CoreAction::PersistState);
         }
+
         if self.persistent.votes_forced || self.witnesses.members() == 0 {
             // Only an operator can decide here. The active master continues, and the standby takes
             // over only with forced votes.
@@ -61,6 +62,7 @@ impl FailoverCore {
         if !is_primary && self.now < self.fence_refused_until {
             return self.emit(CoreAction::AnswerFence(false));
         }
+
         let token = self.token_for_claim();
         self.pending_fence = Some(PendingFence {
             token,
@@ -69,6 +71,7 @@ impl FailoverCore {
             retry_due: false,
             expired: false,
         });
+
         let not_before = if is_primary {
             0
         } else {
@@ -96,15 +99,18 @@ impl FailoverCore {
             let token = fence.token;
             return self.cancel_fence(token);
         }
+
         // The votes were won meanwhile: by an operator, or by DRBD's handler itself while the HA
         // agent was stalled.
         if self.persistent.held_votes.is_some_and(|votes| votes != fence.token) {
             return self.answer_fence(true);
         }
+
         let token = fence.token;
         let retry_due = fence.retry_due;
         let remaining = fence.deadline.saturating_sub(now);
         fence.retry_due = false;
+
         let may_repeat = self.observed.is_primary()
             || now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
         if self.observed.is_primary() && remaining == 0 {
@@ -132,6 +138,7 @@ impl FailoverCore {
             if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
         let is_failed_disk_redundant = self.is_failed_disk_redundant();
         let is_seizing = self.is_query_pending(QueryPurpose::Seize, token);
+
         // Votes that this node holds were not released at the deadline, so their confirmation still
         // counts.
         let is_held = self.persistent.held_votes == Some(token);
@@ -144,6 +151,7 @@ impl FailoverCore {
             // nobody needs could outlive a disk that fails next.
             return self.abandon_claim(token);
         };
+
         if self.observed.is_connected() {
             self.cancel_fence(token);
         } else if granted && is_failed_disk_redundant && self.observed.is_primary() {
@@ -249,6 +257,7 @@ mod tests {
             actions_for(&mut core, &peer_lost, CoreEvent::RoleRequested(RequestedRole::Master)),
             [CoreAction::RunStep(FailoverStep::PromoteDrbd)]
         );
+
         let granted = WitnessReply::Answered {
             granted: true,
             own_token: None,
@@ -266,6 +275,7 @@ mod tests {
                 ));
             }
         }
+
         assert_eq!(resulting_actions.last(), Some(&CoreAction::AnswerFence(true)));
         let primary = NodeObservation {
             role: DrbdRole::Primary,

@@ -18,6 +18,7 @@ impl FailoverCore {
             self.passed_checks = 0;
             return;
         }
+
         let wrong = self.health_problem();
         (self.failed_checks, self.passed_checks) = if wrong.is_some() {
             (self.failed_checks.saturating_add(1), 0)
@@ -45,6 +46,7 @@ impl FailoverCore {
         let observed = self.observed;
         let fault =
             self.runtime.fault.filter(|(until, _)| self.now < *until).map(|(_, reason)| reason);
+
         // This fault does not count once the peer is lost. It arises when only keepalived's adverts
         // are lost, so that this node is elected next to an active peer.
         let fault = fault.filter(|reason| {
@@ -64,9 +66,11 @@ impl FailoverCore {
             ),
             (self.are_votes_contested(), HealthProblem::VotesContested),
         ];
+
         if self.is_paused() {
             return None;
         }
+
         // mfsmaster does not listen yet during a promotion.
         let master_expected =
             self.runtime.requested_role == RequestedRole::Master && self.job.is_none();
@@ -104,6 +108,7 @@ impl FailoverCore {
                     | (DrbdDiskState::Consistent, DrbdLinkState::Connecting) => true,
                     _ => false,
                 };
+
                 first_failure(&[
                     (self.state_unreadable, HealthProblem::StateUnreadable),
                     (self.may_lack_changes(), HealthProblem::PeerHasNewerData),

@@ -209,6 +209,7 @@ impl FailoverCore {
         let stalled_for = now.saturating_sub(self.now + 2_000);
         self.extend_fence_deadline(stalled_for);
         self.set_observation(now, observed);
+
         let in_sync_since =
             self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
         self.witness_memory.in_sync_since = observed.is_in_sync().then_some(in_sync_since);
@@ -216,6 +217,7 @@ impl FailoverCore {
             // A slow witness may still be writing a claim of the previous process.
             self.votes.last_claim_at = now;
         }
+
         self.checkpoints.unattached_position.take_if(|_| observed.has_attached_disk());
         self.track_newest_without_votes();
         self.expire_forced_votes();
@@ -253,6 +255,7 @@ impl FailoverCore {
         } else {
             self.monitor_peer();
         }
+
         self.advance_fence();
         self.save_witness_revisions();
         self.monitor_master();
@@ -309,6 +312,7 @@ impl FailoverCore {
         if self.is_paused() {
             return;
         }
+
         let idle = self.job.is_none() && self.pending_fence.is_none();
         let should_have_vip = idle
             && self.runtime.requested_role == RequestedRole::Master

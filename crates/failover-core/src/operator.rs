@@ -374,6 +374,7 @@ mod tests {
                 RuntimeState::default(),
             )
         };
+
         for granted in [false, true] {
             let mut core = uncertain_core();
             for action in send(&mut core, standby, CoreEvent::Operator(OperatorCommand::SeizeVotes))
@@ -396,6 +397,7 @@ mod tests {
             }
             assert_eq!(core.persistent.data_uncertain, !granted);
         }
+
         let mut core = uncertain_core();
         send(&mut core, standby, CoreEvent::Operator(OperatorCommand::ForceWithoutWitnesses));
         assert!(!core.persistent.data_uncertain);

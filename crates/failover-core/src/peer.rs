@@ -81,10 +81,12 @@ impl FailoverCore {
         let observed = self.observed;
         self.track_data_state();
         self.runtime.drbd_was_up = true;
+
         // Once DRBD has left `StandAlone`, the answer would be about an earlier disconnection.
         self.peer
             .standalone_query
             .take_if(|query| observed.link != DrbdLinkState::StandAlone || now > query.expires_at);
+
         // The newest data may be on the failed disk. A peer whose I/O was frozen would continue
         // with its older data as soon as it connected to this node. Without witnesses, nothing
         // would keep a connected peer from being promoted either.
@@ -96,6 +98,7 @@ impl FailoverCore {
             && is_idle
             && observed.disk == DrbdDiskState::Diskless
             && observed.role == DrbdRole::Secondary;
+
         if goes_down {
             self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
         }
@@ -104,6 +107,7 @@ impl FailoverCore {
             {
                 self.repeat_checkpoint_report();
             }
+
             self.peer.contested_checks = 0;
             self.peer.was_in_sync = observed.is_in_sync();
             self.peer.reconnect_attempts = None;
@@ -143,12 +147,14 @@ impl FailoverCore {
             }
             return;
         }
+
         self.schedule_vote_cleanup();
         if observed.link == DrbdLinkState::StandAlone {
             self.retry_connection();
         } else {
             self.peer.reconnect_attempts.get_or_insert(0);
         }
+
         self.runtime.peer_lost_at.get_or_insert(now);
         if goes_down {
             return;
@@ -160,6 +166,7 @@ impl FailoverCore {
             self.peer.next_quorum_check_at = now + 12_000;
             self.peer.next_vote_refresh_at = now + 15_000;
         }
+
         self.peer.was_connected = false;
         if (observed.is_peer_known_stale()
             && (observed.is_primary() || observed.disk == DrbdDiskState::Diskless))
@@ -169,6 +176,7 @@ impl FailoverCore {
             // hold the votes all the same.
             self.claim_votes_for_newest_data();
         }
+
         if now < self.peer.next_quorum_check_at || self.has_pending_query() {
             return;
         }
@@ -276,6 +284,7 @@ impl FailoverCore {
         else {
             return;
         };
+
         if !self.can_claim_for_newest_data() {
             return;
         }
@@ -373,6 +382,7 @@ impl FailoverCore {
         let is_first_observation = !core::mem::replace(&mut self.peer.observed_before, true);
         let failed_from =
             |from: LocalDataState| current == LocalDataState::Diskless && previous == from;
+
         // DRBD connects a diskless Primary only to the data that it had before. A peer that is
         // Primary may still be refused by the witnesses.
         let only_peer_has_data =
@@ -383,6 +393,7 @@ impl FailoverCore {
         if peer_continues_alone {
             self.release_held_votes();
         }
+
         // DRBD outdates a standby that is taken down. If an operator brings it up beside a diskless
         // peer, that state may never be observed.
         let was_standby =
@@ -395,6 +406,7 @@ impl FailoverCore {
         let uncertain = (self.persistent.data_uncertain
             || (failed_from(LocalDataState::Unreplicated) && is_first_observation))
             && !observed.is_in_sync();
+
         if (outdated, uncertain) != (self.persistent.data_outdated, self.persistent.data_uncertain)
         {
             self.persistent.data_outdated = outdated;
@@ -497,6 +509,7 @@ mod tests {
                 link,
                 ..NodeObservation::default()
             };
+
             let mut actions = Vec::new();
             if let Some(at) = requested_at.take_if(|at| second == *at + delay) {
                 core.handle_event(
@@ -506,6 +519,7 @@ mod tests {
                     &mut actions,
                 );
             }
+
             core.handle_event(second * 1_000, &observed, CoreEvent::Tick, &mut actions);
             requested_at = actions
                 .contains(&CoreAction::ReadStandAloneCause)

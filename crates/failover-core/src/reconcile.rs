@@ -185,6 +185,7 @@ impl FailoverCore {
                 self.claim_votes(QueryPurpose::LostElection, token, 0, 2_000);
             }
         }
+
         match self.lost_election {
             LostElection::NotLost => false,
             LostElection::ConfirmingVotes => true,
@@ -245,6 +246,7 @@ impl FailoverCore {
                     FaultCause::LocalDataStale,
                 );
             }
+
             // DRBD sends no fence request if it considers the peer stale, or if the peer is
             // connected without a disk. Such a peer may have connected while this node became
             // Primary.

@@ -187,6 +187,7 @@ impl FailoverCore {
         if self.is_paused() && !self.checkpoints.is_up_due_after_repair {
             return;
         }
+
         // An agent that starts late makes one attempt at the check too.
         let has_waited = self.now >= BOOT_WAIT_MS
             && !self.is_reading_disk_first_time()
@@ -212,9 +213,11 @@ impl FailoverCore {
         let check = &mut self.runtime.rollback_check;
         check.was_primary_unconfirmed |= observed.is_primary() && !check.confirmed;
         check.system_rolled_back &= self.persistent.data_uncertain;
+
         let latest = self.persistent.checkpoint;
         let is_rolled_back = self.persistent.rolled_back_offset.is_some();
         let tracker = &mut self.checkpoints;
+
         // The next checkpoint waits for the confirmation. Otherwise a rolled-back node that reaches
         // nobody would catch up with its old sequence, and the evidence would be lost.
         let may_advance = tracker.is_confirmed
@@ -234,11 +237,13 @@ impl FailoverCore {
                     && now >= tracker.next_checkpoint_at
             }
         };
+
         if is_read_due && tracker.pending_read.is_none() && tracker.candidate.is_none() {
             tracker.pending_read = Some(observed);
             tracker.next_checkpoint_at = now + RETRY_INTERVAL_MS;
             self.emit(CoreAction::ReadDiskPosition);
         }
+
         self.report_checkpoint();
         if is_rolled_back
             && observed.role == DrbdRole::Secondary
@@ -345,6 +350,7 @@ impl FailoverCore {
             self.checkpoints.peer_replicated_position = reply.replicated_position;
             self.compare_with_replicated_position();
         }
+
         self.finish_report();
         let (
             Some(offset),
@@ -353,10 +359,12 @@ impl FailoverCore {
         else {
             return;
         };
+
         // The peer still has everything that both masters had, unless an operator has made it keep
         // a rolled-back disk of its own.
         let own = self.persistent.checkpoint;
         let replicated_offset = own.replicated_offset.max(source.replicated_offset);
+
         // The marker outlasts a reboot, at which somebody may have put another disk in.
         let disk = self.runtime.rollback_check.trusted_position.unwrap_or_default();
         let is_same_file_system = source.position.is_comparable_to(own.position)
@@ -364,6 +372,7 @@ impl FailoverCore {
         let was_replicated = is_same_file_system
             && source.replicated_offset != 0
             && offset.max(disk.offset) <= replicated_offset;
+
         // The checkpoints prove nothing about the last seconds before the masters lost each other,
         // and the journal, which is a ring, nothing about an old snapshot.
         let is_provably_older =
@@ -384,11 +393,13 @@ impl FailoverCore {
         if progress.contains(&ReportProgress::Pending) {
             return;
         }
+
         let Some(saved) =
             tracker.saved.filter(|saved| Some(saved.sequence) == tracker.reported_sequence)
         else {
             return;
         };
+
         let retry_interval =
             if self.observed.is_in_sync() { IN_SYNC_RETRY_INTERVAL_MS } else { RETRY_INTERVAL_MS };
         tracker.has_finished_report = true;
@@ -415,6 +426,7 @@ impl FailoverCore {
         let Some(at_start) = self.checkpoints.pending_read.take() else { return };
         let observed = self.observed;
         let latest = self.persistent.checkpoint;
+
         // The target of a resync holds a mixture of old and new blocks, which has no position.
         let is_resync_target = at_start.is_resync_target() || observed.is_resync_target();
         if self.runtime.rollback_check.trusted_position.is_none() {
@@ -436,6 +448,7 @@ impl FailoverCore {
             self.compare_with_replicated_position();
             return self.report_checkpoint();
         }
+
         // Any other disk may hold changes that were never acknowledged, and that the next resync
         // discards.
         let is_authoritative =
@@ -463,11 +476,13 @@ impl FailoverCore {
         self.checkpoints.candidate.take_if(|candidate| {
             is_disturbed || candidate.was_connected != observed.is_connected()
         });
+
         let Some(CheckpointCandidate { position, was_in_sync, .. }) =
             self.checkpoints.candidate.take_if(|candidate| now >= candidate.due_at)
         else {
             return;
         };
+
         let mut next = Checkpoint { sequence: latest.sequence + 1, ..latest };
         if let Some(position) = position {
             let earlier_offset = if position.is_comparable_to(latest.position) {
@@ -479,6 +494,7 @@ impl FailoverCore {
             next.replicated_offset =
                 if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
         }
+
         self.persistent.checkpoint = next;
         self.checkpoints.is_own_checkpoint = true;
         let is_shutdown_waiting = self.checkpoints.final_sequence > Some(next.sequence);
@@ -503,9 +519,11 @@ impl FailoverCore {
             }
             return;
         }
+
         if !known.is_missing_from(own) {
             return;
         }
+
         // The sequence is raised if both have the same, because some nodes may have stored one and
         // some the other.
         let adopted = Checkpoint { sequence: known.sequence.max(own.sequence + 1), ..known };
@@ -514,6 +532,7 @@ impl FailoverCore {
         self.checkpoints.is_own_checkpoint = false;
         self.repeat_checkpoint_report();
         self.emit(CoreAction::PersistState);
+
         let trusted = self.runtime.rollback_check.trusted_position;
         let is_reinstalled = own.sequence == 0;
         if is_reinstalled
@@ -522,6 +541,7 @@ impl FailoverCore {
             // This is a new machine with a new disk, which has nothing from before.
             return;
         }
+
         // The votes and the markers on the system disk describe a past situation.
         self.persistent.held_votes = None;
         self.persistent.votes_forced = false;
@@ -619,6 +639,7 @@ impl FailoverCore {
             self.persistent.data_outdated = false;
             self.persistent.data_uncertain = false;
         }
+
         let check = &mut self.runtime.rollback_check;
         check.trusted_position = Some(DiskPosition::default());
         check.was_primary_unconfirmed = false;
@@ -667,6 +688,7 @@ mod tests {
         }));
         assert!(detects_rollback(&[Tick, read(20), reply].map(|event| (down, event))));
         assert!(!detects_rollback(&[Tick, read(30), reply].map(|event| (down, event))));
+
         let late_disk = [Tick, DiskPositionRead(None), Tick, read(20), reply];
         assert!(detects_rollback(&late_disk.map(|event| (diskless, event))));
         assert!(!detects_rollback(&[

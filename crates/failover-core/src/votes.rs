@@ -119,10 +119,12 @@ impl FailoverCore {
         if members == 0 {
             return;
         }
+
         self.votes.last_query_at = self.now;
         if verb == WitnessVerb::Seize {
             self.votes.last_seizure_id = query_id;
         }
+
         self.votes.queries.push(PendingQuery {
             id: query_id,
             purpose,
@@ -277,14 +279,17 @@ impl FailoverCore {
         let is_primary = self.observed.is_primary();
         self.note_witness_reply(witness, reply);
         let holds_votes = self.persistent.held_votes.is_some();
+
         // A reply that arrives after its query has finished is not counted.
         let Some(index) = self.votes.queries.iter().position(|query| query.id == query_id) else {
             return;
         };
+
         let Some(query) = self.votes.queries.get_mut(index) else { return };
         if (query.granted_by | query.refused_by | query.silent) & bit != 0 {
             return;
         }
+
         let mut leftover_token = None;
         match reply {
             WitnessReply::Silent | WitnessReply::Abstained { .. } => query.silent |= bit,
@@ -294,6 +299,7 @@ impl FailoverCore {
                 } else {
                     query.refused_by |= bit;
                 }
+
                 // A leftover vote is released at once, because a silent witness may delay the end
                 // of the query.
                 leftover_token = own_token.filter(|_| {
@@ -308,12 +314,14 @@ impl FailoverCore {
                 }
             }
         }
+
         let witnesses = query.witnesses;
         // While the first witnesses are being added, their votes count only for the master that
         // could continue without any.
         let is_primary = is_primary || holds_votes || query.purpose == QueryPurpose::Seize;
         let tally = witnesses.tally(query.granted_by, query.refused_by, is_primary);
         let all_replied = query.granted_by | query.refused_by | query.silent == witnesses.members();
+
         // A claim for permission ends with the first majority for or against it, a read with a
         // quorum, and any other query with the last reply.
         let is_decided = matches!(
@@ -323,6 +331,7 @@ impl FailoverCore {
                 | QueryPurpose::Promotion
                 | QueryPurpose::LostElection
         ) && (tally.granted || tally.refused);
+
         let has_quorum = match query.purpose {
             // A node that holds the votes needs a majority that still votes for it.
             QueryPurpose::QuorumCheck if holds_votes => {
@@ -337,6 +346,7 @@ impl FailoverCore {
             }
             _ => false,
         };
+
         if all_replied || is_decided || has_quorum {
             let query = self.votes.queries.swap_remove(index);
             self.on_query_finished(&query, tally);
@@ -384,6 +394,7 @@ impl FailoverCore {
             let is_confirmed = query.witnesses.tally(query.held_by_self, 0, true).granted;
             self.on_held_votes_checked(is_confirmed, query.held_by_other != 0);
         }
+
         // An earlier query for the same token may have been answered before the operator's
         // decision.
         let confirms_seizure = granted && query.id == self.votes.last_seizure_id;
@@ -394,6 +405,7 @@ impl FailoverCore {
             self.persistent.votes_forced = false;
             self.emit(CoreAction::PersistState);
         }
+
         if granted
             && (is_claim
                 || matches!(
@@ -403,6 +415,7 @@ impl FailoverCore {
         {
             self.on_other_claim_granted(query.token);
         }
+
         match query.purpose {
             QueryPurpose::Fence => self.on_fence_claim_finished(query.token, granted, refused),
             QueryPurpose::Promotion => self.on_promotion_claim_finished(granted, refused),

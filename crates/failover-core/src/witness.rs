@@ -83,6 +83,7 @@ pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
             record.revision.max(context.known_revision).saturating_add(REVISION_GAP_AFTER_LOSS);
         record = WitnessRecord { vote: None, revision, abstains: true };
     }
+
     // A second loss can lead to the same revision as the first, so the request that reveals a loss
     // never ends it.
     let is_recovered = verb == WitnessVerb::Seize
@@ -95,6 +96,7 @@ pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
             must_write: record != before,
         };
     }
+
     let own_token = record.vote.filter(|(holder, _)| *holder == node).map(|(_, token)| token);
     // A request that a slow network delivers late must not replace the token of a newer claim.
     let claimed_vote =
@@ -114,10 +116,12 @@ pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
         WitnessVerb::Release if own_token == Some(token) => (true, None),
         WitnessVerb::Release => (own_token.is_none(), record.vote),
     };
+
     if record.abstains || vote != record.vote {
         record =
             WitnessRecord { vote, revision: record.revision.saturating_add(1), abstains: false };
     }
+
     // A repeated claim is written again, because the process that wrote it first may have ended
     // before the record was durable.
     let is_promise =

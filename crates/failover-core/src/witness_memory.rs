@@ -64,6 +64,7 @@ impl FailoverCore {
             }
             _ => false,
         };
+
         let recovered = memory
             .abstentions
             .iter()

@@ -164,6 +164,7 @@ impl AlertTracker {
             };
             self.problems.entry(key).or_insert(new);
         }
+
         let mut changes: BTreeMap<(bool, ProblemKind), Vec<String>> = BTreeMap::new();
         for (key, tracked) in &mut self.problems {
             let scope = (tracked.subject.clone(), tracked.problem.kind);
@@ -181,10 +182,12 @@ impl AlertTracker {
                 changes.entry((!tracked.is_reported, tracked.problem.kind)).or_default().push(line);
             }
         }
+
         self.problems.retain(|_, tracked| !tracked.can_be_forgotten());
         if self.problems != before {
             self.revision = now.max(self.revision.saturating_add(1));
         }
+
         changes
             .into_iter()
             .map(|((is_resolved, kind), lines)| HealthNotification { kind, is_resolved, lines })
@@ -237,6 +240,7 @@ mod tests {
             ("b", 1, DAY),
             ("b", 1, DAY),
         ];
+
         for (kind, expected) in [
             (ProblemKind::ChunksMissing, [1, 0, 1, 0, 1, 0, 1, 0]),
             (ProblemKind::SpaceLow, [1, 0, 0, 0, 0, 0, 0, 0]),

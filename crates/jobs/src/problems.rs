@@ -203,6 +203,7 @@ pub fn check_job(job: &Job, record: &JobRecord, now: i64) -> Option<DataHealthPr
     {
         return Some(problem(failed, format!("has failed: {error}")));
     }
+
     let age = now.saturating_sub(
         record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time),
     );
@@ -229,6 +230,7 @@ pub fn check_retention(job: &Job, record: &JobRecord, now: i64) -> Vec<DataHealt
             "the backup disk is full, so the oldest backups were removed early",
         ));
     }
+
     if record.future_copies > 0 {
         let message = format!(
             "the {} has {} copies that are dated in the future",

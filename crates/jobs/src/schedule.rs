@@ -99,6 +99,7 @@ impl FromStr for Schedule {
             }
             _ => {}
         }
+
         let time =
             words.pop_if(|word| word.contains(':')).map_or(Some(DEFAULT_TIME), parse_time_of_day);
         let time = time.ok_or("use a time from 00:00 to 23:59, as in `daily 02:30`")?;

@@ -64,6 +64,7 @@ impl BuildCache {
         if is_entry_intact(&path) {
             return Ok(path);
         }
+
         fs::create_dir_all(&self.root).map_err(LabError::io(&self.root))?;
         let lock = self.root.join(format!(".{kind}.lock"));
         let _lock = acquire_file_lock(
@@ -79,11 +80,13 @@ impl BuildCache {
             progress(LabEvent::Note(&format!("{}: incomplete, rebuilding it", path.display())));
             remove_unmounted_tree(&path)?;
         }
+
         self.remove_partial_builds(kind);
         let build_dir = self.root.join(format!(".building-{kind}-{}", std::process::id()));
         remove_unmounted_tree(&build_dir)?;
         fs::create_dir(&build_dir).map_err(LabError::io(&build_dir))?;
         build(&build_dir)?;
+
         let manifest = serde_json::to_vec(&build_manifest(&build_dir)?)
             .map_err(|e| LabError::BadFile { path: build_dir.clone(), reason: e.to_string() })?;
         fs::write(build_dir.join(MANIFEST_FILE), manifest).map_err(LabError::io(&build_dir))?;
@@ -199,6 +202,7 @@ mod tests {
         let path = cache.get_or_build("image", &["a"], &ignore_progress, build).unwrap();
         assert_eq!(cache.get_or_build("image", &["a"], &ignore_progress, build).unwrap(), path);
         assert_eq!(built.load(Ordering::SeqCst), 1);
+
         fs::write(path.join("sub/file"), "cut").unwrap();
         cache.get_or_build("image", &["a"], &ignore_progress, build).unwrap();
         assert_eq!(built.load(Ordering::SeqCst), 2);

@@ -103,6 +103,7 @@ pub fn write_private_apt_config(
         let path = dir.join(sub);
         fs::create_dir_all(&path).map_err(LabError::io(&path))?;
     }
+
     let sources = format!("deb [signed-by={KEYRING}] {} {suite} main\n", host_mirror_url());
     let list = dir.join("etc/sources.list");
     fs::write(&list, sources).map_err(LabError::io(&list))?;
@@ -127,6 +128,7 @@ pub fn write_private_apt_config(
         ACCEPT_EXPIRED_RELEASE.into(),
     ];
     lines.extend(host_proxy_settings()?);
+
     let config = dir.join("apt.conf");
     fs::write(&config, lines.join("\n") + "\n").map_err(LabError::io(&config))?;
     Ok(config)

@@ -28,6 +28,7 @@ pub fn tear_down_lab(
     if !rustix::process::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }
+
     let _lock = lock_lab(dirs, name, FlockOperation::LockExclusive, progress)?;
     let dir = dirs.lab_dir(name);
     let existed = dir.exists() || network::network_exists(name);

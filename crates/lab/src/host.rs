@@ -109,6 +109,7 @@ fn check_platform(architecture: &str, memory_dir: &Path, allows_exec: bool) -> R
             "the virtual machines need x86-64".into(),
         );
     }
+
     if !allows_exec {
         let shown_dir = memory_dir.display();
         return unsupported(

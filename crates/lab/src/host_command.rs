@@ -119,10 +119,12 @@ impl HostCommand {
             let input = std::mem::take(&mut self.input);
             std::thread::spawn(move || stdin.write_all(&input));
         }
+
         let stdout = read_in_background(child.stdout.take());
         let stderr = read_in_background(child.stderr.take());
         let status = wait_with_timeout(&mut child, self.timeout)
             .map_err(LabError::io_context(self.command_line.clone()))?;
+
         // A process that it left behind may keep the pipes open, so the wait for the output is
         // limited.
         let take = |from: mpsc::Receiver<Vec<u8>>| {

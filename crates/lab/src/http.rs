@@ -127,16 +127,19 @@ fn send_response(
     if !request.is_get_or_head() {
         return send_empty_response(stream, "405 Method Not Allowed", false);
     }
+
     let opened = resolve_target(root, &request.target).and_then(|p| File::open(p).ok());
     let Some((file, meta)) =
         opened.and_then(|f| f.metadata().ok().map(|m| (f, m))).filter(|(_, m)| m.is_file())
     else {
         return send_empty_response(stream, "404 Not Found", request.keep_alive);
     };
+
     let modified = format_http_date(meta.modified().unwrap_or(SystemTime::UNIX_EPOCH));
     if request.if_modified_since.as_deref() == Some(modified.as_str()) {
         return send_empty_response(stream, "304 Not Modified", request.keep_alive);
     }
+
     let head = format!(
         "HTTP/1.1 200 OK\r\n\
          Content-Type: application/octet-stream\r\n\
@@ -146,6 +149,7 @@ fn send_response(
         meta.len(),
         connection_header(request.keep_alive)
     );
+
     stream.write_all(head.as_bytes())?;
     if request.method == "GET" && io::copy(&mut file.take(meta.len()), &mut stream)? != meta.len() {
         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -218,6 +222,7 @@ mod tests {
             resolve_target(&root, "/a/file%2b1.deb?x=1").unwrap(),
             root.join("a/file+1.deb")
         );
+
         for bad in [
             "/../secret",
             "/a/../../secret",

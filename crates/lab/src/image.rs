@@ -119,6 +119,7 @@ pub fn ensure_image(
         &kernel.id,
         &files,
     ];
+
     definition
         .extend(variant.selinux.iter().flat_map(|policy| [policy.id(), selinux::LABEL_SCRIPT]));
     let dir = cache.get_or_build("image", &definition, progress, |dir| {
@@ -200,6 +201,7 @@ fn bootstrap_debian(suite: DebianSuite, variant: &ImageVariant, root: &Path) -> 
     if variant.lived_in {
         command = command.arg(format!("--dpkgopt=path-include={}", lived_in::TRANSLATION_FILES));
     }
+
     command
         .arg(format!("--keyring={}", debian::KEYRING))
         .arg(format!("--include={}", variant.packages()))
@@ -236,10 +238,12 @@ fn configure_guest(root: &Path) -> Result<()> {
         fs::write(&path, content).map_err(LabError::io(&path))?;
         fs::set_permissions(&path, Permissions::from_mode(*mode)).map_err(LabError::io(&path))?;
     }
+
     let units = root.join("etc/systemd/system");
     MASKED_UNITS
         .split_whitespace()
         .try_for_each(|unit| replace_with_symlink("/dev/null", &units.join(unit)))?;
+
     let generators = root.join("etc/systemd/system-generators");
     fs::create_dir_all(&generators).map_err(LabError::io(&generators))?;
     MASKED_GENERATORS.split_whitespace().try_for_each(|name| {
@@ -247,6 +251,7 @@ fn configure_guest(root: &Path) -> Result<()> {
     })?;
     replace_with_symlink("/lib/systemd/system/multi-user.target", &units.join("default.target"))?;
     run_in_chroot(root, &["systemctl", "enable", "--quiet", "lab-node.service"])?;
+
     // dbus and logind start on demand. Each node gets its own name and host key.
     let wants = "lib/systemd/system/multi-user.target.wants";
     for path in [
@@ -257,6 +262,7 @@ fn configure_guest(root: &Path) -> Result<()> {
     ] {
         remove_file_if_exists(&root.join(path))?;
     }
+
     let ssh = root.join("etc/ssh");
     for entry in fs::read_dir(&ssh).map_err(LabError::io(&ssh))?.flatten() {
         if entry.file_name().to_string_lossy().starts_with("ssh_host_") {

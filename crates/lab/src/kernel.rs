@@ -132,6 +132,7 @@ fn inspect_kernel(dir: &Path, module_listing: Option<&str>) -> Result<UmlKernel>
             reason: "the modules of that kernel are missing".into(),
         });
     }
+
     let id = module_listing
         .map_or_else(|| version.clone(), |module_listing| format!("{version} {module_listing}"));
     Ok(UmlKernel { program, modules, version, id })
@@ -173,6 +174,7 @@ fn download_kernel(
                     .run()?;
             }
         }
+
         let libraries = tree.join("usr/lib/x86_64-linux-gnu");
         for (from, name) in [
             (tree.join("usr/bin").join(KERNEL_FILE), KERNEL_FILE),
@@ -182,6 +184,7 @@ fn download_kernel(
             let to = dir.join(name);
             fs::copy(&from, &to).map(drop).map_err(LabError::io(&from))?;
         }
+
         let modules = tree.join("usr/lib/uml/modules");
         fs::rename(&modules, dir.join("modules")).map_err(LabError::io(&modules))
     })?;
@@ -230,6 +233,7 @@ fn check_drbd_version(suite: DebianSuite, modules: &Path) -> Result<()> {
     let module = version.path().join("kernel/drivers/block/drbd/drbd.ko");
     let drbd_version =
         HostCommand::new("modinfo").args(["-F", "version"]).arg(&module).run()?.stdout_text();
+
     if drbd_version.starts_with(EXPECTED_DRBD_VERSION) {
         Ok(())
     } else {

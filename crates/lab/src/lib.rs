@@ -94,6 +94,7 @@ impl LabDirs {
         if entries.as_ref().is_err_and(|e| e.kind() == ErrorKind::PermissionDenied) {
             return Err(LabError::NotRoot);
         }
+
         let entries = entries.into_iter().flatten().flatten();
         // A lab that only root can read still counts.
         let is_lab = |path: PathBuf| {
@@ -166,6 +167,7 @@ impl Lab {
             name: name.into(),
             problems: vec![fault.to_string()],
         })?;
+
         let dir = dirs.lab_dir(name);
         let path = dir.join(RECORD_FILE);
         let text = match fs::read(&path) {
@@ -285,6 +287,7 @@ impl Lab {
         if !network::network_exists(&self.record.spec.name) {
             return Err(LabError::NotRunning { name: self.record.spec.name.clone() });
         }
+
         machine.power_on(&self.record.kernel, &self.record.image, &self.ensure_ssh_key()?)?;
         machine.wait_until_ready(1, Instant::now() + BOOT_TIMEOUT)?;
         Ok(true)

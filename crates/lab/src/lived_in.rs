@@ -67,6 +67,7 @@ pub(super) fn apply_quirks(lab: &Lab) -> Result<()> {
         lab.run_as_root(&node.name, &argv, QUIRKS_SCRIPT, Duration::from_secs(300))?;
         fs::write(&marker, "").map_err(LabError::io(&marker))
     };
+
     let apply_to_node = &apply_to_node;
     std::thread::scope(|scope| {
         let threads: Vec<_> = lab
@@ -109,6 +110,7 @@ fn node_quirks(spec: &LabSpec, node: &LabNodeSpec) -> Vec<String> {
         ("cloud-init", !master && index == 1),
         ("neighbour", !master && diskless && last),
     ];
+
     quirks
         .into_iter()
         .filter(|(_, has)| *has)

@@ -102,6 +102,7 @@ impl<'a> VirtualMachine<'a> {
             );
             fs::metadata(path).map_err(|_| LabError::BadFile { path: path.to_owned(), reason })?;
         }
+
         self.cut_power()?;
         fs::DirBuilder::new()
             .recursive(true)
@@ -111,6 +112,7 @@ impl<'a> VirtualMachine<'a> {
         if self.host_key().is_none() {
             let _ = fs::remove_file(self.root_overlay_path());
         }
+
         let disks = self.ensure_disks()?;
         let _ = fs::remove_dir_all(self.lab_dir.join("uml").join(&self.node.name));
         let _ = fs::rename(self.console_log_path(), self.dir.join("console.log.1"));
@@ -123,9 +125,11 @@ impl<'a> VirtualMachine<'a> {
                 pin_to_cpu(
                     self.lab.nodes.iter().position(|n| n.name == self.node.name).unwrap_or(0),
                 );
+
                 // A separate session makes all its processes findable and keeps it alive when the
                 // terminal closes.
                 let mut command = Command::new("setsid");
+
                 // bash reads the script instead of executing it: while another machine's start is
                 // between fork and exec, that child also has the file open for writing.
                 command
@@ -137,9 +141,11 @@ impl<'a> VirtualMachine<'a> {
                 command.stdin(Stdio::null()).stdout(console).stderr(stderr);
                 command.spawn().map_err(LabError::io_context("start the machine"))
             })?;
+
         let Some(identity) = ProcessIdentity::from_pid(child.id()) else {
             return Err(self.died_error());
         };
+
         // The child outlives this process. Until then, a thread reaps it if it exits.
         std::thread::spawn(move || child.wait());
         write_json_atomically(&self.dir.join("machine.json"), &identity)
@@ -160,6 +166,7 @@ impl<'a> VirtualMachine<'a> {
                     fs::write(&path, key).map_err(LabError::io(&path))
                 };
             }
+
             if self.running_leader().is_none() {
                 return Err(self.died_error());
             }
@@ -237,6 +244,7 @@ impl<'a> VirtualMachine<'a> {
             ),
             format!("ubd0={},{}", self.root_overlay_path().display(), image.display()),
         ];
+
         argv.extend(
             disks.iter().enumerate().map(|(i, path)| format!("ubd{}={}", i + 1, path.display())),
         );
@@ -254,6 +262,7 @@ impl<'a> VirtualMachine<'a> {
             ]
             .map(str::to_owned),
         );
+
         // Root in a guest could mount the host's files, so hostfs is confined to an empty
         // directory.
         argv.push(format!("hostfs={}", self.lab_dir.join("empty").display()));
@@ -264,12 +273,14 @@ impl<'a> VirtualMachine<'a> {
         ));
         argv.push(format!("lab.host={}", self.node.name));
         argv.push(format!("lab.ip={address}/{}", self.lab.prefix));
+
         let mut key = public_key.split_whitespace();
         argv.push(format!(
             "lab.key={}_{}",
             key.next().unwrap_or_default(),
             key.next().unwrap_or_default()
         ));
+
         let links = self.device_aliases();
         if !links.is_empty() {
             argv.push(format!("lab.links={links}"));
@@ -391,6 +402,7 @@ mod tests {
                 .spawn()
                 .unwrap()
         };
+
         let awake = run("trap 'echo woken; exit' ALRM; for i in {1..200}; do sleep 0.1; done");
         let asleep = run("for i in {1..70}; do sleep 0.1; done; echo slept on");
         for (child, expected) in [(awake, "woken\n"), (asleep, "slept on\n")] {

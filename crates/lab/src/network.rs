@@ -42,6 +42,7 @@ pub fn create_network(spec: &LabSpec) -> Result<()> {
         remove_network(&spec.name)?;
         HostCommand::new("ip").args(["netns", "add", &name]).run()?;
     }
+
     let present =
         HostCommand::new("ip").args(["-n", &name, "-o", "link", "show"]).run()?.stdout_text();
     let has_link = |link: &str| {
@@ -60,6 +61,7 @@ pub fn create_network(spec: &LabSpec) -> Result<()> {
             spec.gateway, spec.prefix
         );
     }
+
     for tap in spec.nodes.iter().map(|n| tap_name(n.address)).filter(|t| !has_link(t)) {
         batch += &format!("tuntap add dev {tap} mode tap\nlink set {tap} master {BRIDGE} up\n");
     }
@@ -137,6 +139,7 @@ fn render_nft_ruleset(spec: &LabSpec, faults: &NetworkFaults) -> String {
     if faults.pairs.is_empty() {
         return text;
     }
+
     text += &format!(
         "table bridge {NFT_TABLE} {{\n chain forward {{\n  type filter hook forward priority 0; \
          policy accept;\n"

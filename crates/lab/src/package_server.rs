@@ -39,6 +39,7 @@ pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
     if !process::find_processes(&filter).is_empty() && accepts_connections(lab, address) {
         return Ok(());
     }
+
     process::kill_processes("package server", &filter)?;
     let path = lab.dir.join("server.log");
     let log =
@@ -56,6 +57,7 @@ pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
         command.stdin(Stdio::null()).stdout(log).stderr(stderr);
         command.spawn().map_err(LabError::io_context("start the package server"))
     })?;
+
     let deadline = Instant::now() + Duration::from_secs(10);
     while !accepts_connections(lab, address) {
         let exit_status = child.try_wait().map_err(LabError::io_context("package server"))?;
@@ -65,6 +67,7 @@ pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
+
     std::thread::spawn(move || child.wait());
     Ok(())
 }

@@ -33,6 +33,7 @@ impl ExtraPackages {
         if paths.is_empty() {
             return Err(invalid("contains no .deb file".into()));
         }
+
         let mut files = Vec::new();
         let mut hasher = Sha256::new();
         for path in paths {
@@ -43,6 +44,7 @@ impl ExtraPackages {
             hasher.update(fs::read(&path).map_err(LabError::io(&path))?);
             files.push((path, name));
         }
+
         let digest = hasher.finalize().iter().take(8).map(|b| format!("{b:02x}")).collect();
         Ok(Self { files, digest })
     }
@@ -88,6 +90,7 @@ mod tests {
              Maintainer: lab <lab@localhost>\n\
              Description: tried\n"
         );
+
         fs::write(tree.path().join("DEBIAN/control"), control).unwrap();
         HostCommand::new("dpkg-deb")
             .arg("--root-owner-group")

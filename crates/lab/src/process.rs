@@ -143,6 +143,7 @@ pub fn kill_processes(description: &str, filter: &ProcessFilter) -> Result<usize
                 pids: matching.iter().map(|i| i.pid).collect(),
             });
         }
+
         killed = killed.max(matching.len());
         // A debugger that traces the machine itself does not count as one of these tracers.
         let is_traced_by_match = |identity: &ProcessIdentity| {
@@ -227,6 +228,7 @@ mod tests {
         let filter =
             ProcessFilter { program_prefix: "perl".into(), argument_prefix: word, leader: None };
         let begin = Instant::now();
+
         while find_processes(&filter)
             .iter()
             .filter(|i| {
@@ -238,6 +240,7 @@ mod tests {
             assert!(begin.elapsed() < Duration::from_secs(40), "not all are held");
             std::thread::sleep(Duration::from_millis(10));
         }
+
         assert_eq!(kill_processes("test", &filter).unwrap(), 101);
         assert!(!parent.wait().unwrap().success());
         std::thread::sleep(Duration::from_millis(300));
@@ -250,6 +253,7 @@ mod tests {
         command
             .args(["sh", "-c", "sleep 60 >/dev/null & echo $!"])
             .stdout(std::process::Stdio::piped());
+
         let child = command.spawn().unwrap();
         let leader = ProcessIdentity { pid: child.id(), started: 0 };
         let stdout = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
@@ -279,6 +283,7 @@ mod tests {
                 .spawn()
                 .unwrap()
         };
+
         let mut marked = spawn(&format!("{word}=1"));
         let mut other = spawn("other");
         let program = fs::read_link(format!("/proc/{}/exe", marked.id())).unwrap();
@@ -290,6 +295,7 @@ mod tests {
         assert_eq!(kill_processes("test", &filter).unwrap(), 1);
         assert!(!marked.wait().unwrap().success());
         assert!(other.try_wait().unwrap().is_none());
+
         other.kill().unwrap();
         other.wait().unwrap();
     }

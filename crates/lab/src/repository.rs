@@ -88,6 +88,7 @@ pub fn ensure_extended_repository(
                     .arg(&root)
                     .run()?;
             }
+
             extra_packages.copy_to(&root.join(EXTRA_COMPONENT))?;
             index_and_sign(
                 dir,
@@ -113,6 +114,7 @@ fn build_repository(
     let debian_root = dir.join(PUBLIC_DIR).join("debian");
     let pool = debian_root.join("pool");
     fs::create_dir_all(&pool).map_err(LabError::io(&pool))?;
+
     let config = debian::write_private_apt_config(&work, &image.dpkg_status, suite)?;
     let apt = |args: &[&str], seconds| {
         HostCommand::new("apt-get")
@@ -174,6 +176,7 @@ fn repack_as_next_release(work: &Path, pool: &Path, next: &Path) -> Result<()> {
         if !name.starts_with("moosefs-") {
             continue;
         }
+
         let tree = work.join("repack");
         HostCommand::new("dpkg-deb")
             .arg("-R")
@@ -181,10 +184,12 @@ fn repack_as_next_release(work: &Path, pool: &Path, next: &Path) -> Result<()> {
             .arg(&tree)
             .timeout(Duration::from_secs(120))
             .run()?;
+
         let control = tree.join("DEBIAN/control");
         let text = fs::read_to_string(&control).map_err(LabError::io(&control))?;
         let (text, version) = bump_control_version(&text);
         fs::write(&control, text).map_err(LabError::io(&control))?;
+
         let mut parts = name.splitn(3, '_');
         let package = parts.next().unwrap_or_default();
         let arch = parts.nth(1).unwrap_or_default();
@@ -245,6 +250,7 @@ fn write_indexes(
         fs::write(&list, &packages.stdout).map_err(LabError::io(&list))?;
         HostCommand::new("gzip").args(["-9", "-n", "-k"]).arg(&list).run()?;
     }
+
     let names: Vec<&str> = components.iter().map(|(component, _)| *component).collect();
     let mut release = HostCommand::new("apt-ftparchive");
     for (field, value) in [
@@ -258,6 +264,7 @@ fn write_indexes(
     ] {
         release = release.arg("-o").arg(format!("APT::FTPArchive::Release::{field}={value}"));
     }
+
     let release =
         release.args(["release", "."]).current_dir(dist).timeout(Duration::from_secs(120)).run()?;
     fs::write(dist.join("Release"), &release.stdout).map_err(LabError::io(dist))
@@ -296,9 +303,11 @@ pub(super) fn with_temporary_key<T>(
             .current_dir(dir)
             .run()
     };
+
     let signed =
         gpg(&["--passphrase", "", "--quick-generate-key", SIGNER, "rsa2048", "sign", "never"])
             .and_then(|_| sign(&gpg));
+
     // gpg-agent keeps running unless it is killed.
     let _ =
         HostCommand::new("gpgconf").arg("--homedir").arg(gpg_home).args(["--kill", "all"]).output();

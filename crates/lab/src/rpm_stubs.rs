@@ -105,6 +105,7 @@ fn render_rpm_spec(moosefs_version: &str, others: &[(&str, &str)]) -> String {
          %description\n\
          Stand-ins.\n",
     );
+
     let mut add = |name: &str, version: &str| {
         text += &format!(
             "%package -n {name}\n\

@@ -43,15 +43,18 @@ impl SelinuxPolicy {
                 MAX_ARCHIVE_BYTES >> 20
             )));
         }
+
         let listing = HostCommand::new("tar")
             .args(["--force-local", "-tf"])
             .arg(path)
             .args(["etc/selinux/config", "var/lib/selinux"]);
         listing.run().map_err(|_| invalid("not the archive of an SELinux policy"))?;
+
         let mut content = Vec::new();
         File::open(path)
             .and_then(|file| file.take(MAX_ARCHIVE_BYTES).read_to_end(&mut content))
             .map_err(LabError::io(path))?;
+
         let digest =
             Sha256::digest(content).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         Ok(Self::Archive { path: path.to_owned(), digest })
@@ -110,6 +113,7 @@ mod tests {
                 .success()
         );
         assert_eq!(SelinuxPolicy::from_archive(&dir.path().join("whole")).unwrap().id().len(), 16);
+
         for name in ["partial", "pipe", "etc/selinux/config"] {
             let error =
                 SelinuxPolicy::from_archive(&dir.path().join(name)).unwrap_err().to_string();

@@ -65,6 +65,7 @@ impl LabSpec {
         if !(8..=30).contains(&self.prefix) {
             problems.push(format!("prefix /{} is not between /8 and /30", self.prefix));
         }
+
         let network = Ipv4Net::new(self.gateway, self.prefix).ok();
         for node in &self.nodes {
             problems.extend(node.problems());
@@ -75,6 +76,7 @@ impl LabSpec {
                 ));
             }
         }
+
         if problems.is_empty() {
             Ok(())
         } else {
@@ -100,6 +102,7 @@ impl LabNodeSpec {
         {
             problems.push(format!("{:?} is not a host name (letters, digits, - and .)", self.name));
         }
+
         if self.disks.len() > 14 {
             problems.push(format!(
                 "{}: {} disks, but the maximum is 14",
@@ -107,6 +110,7 @@ impl LabNodeSpec {
                 self.disks.len()
             ));
         }
+
         for disk in &self.disks {
             let link = disk.device.strip_prefix("/dev/").unwrap_or_default();
             let is_supported = match link.strip_prefix("mapper/") {
@@ -119,6 +123,7 @@ impl LabNodeSpec {
                         && link.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+:@=".contains(c))
                 }
             };
+
             if !is_supported || link == "ubda" {
                 problems.push(format!(
                     "{}: {:?} is not a disk that a lab can create, e.g. /dev/ubdb or /dev/sdb",

@@ -78,6 +78,7 @@ impl Lab {
         if !argv.is_empty() {
             command.arg("--").arg(quote_command(argv));
         }
+
         let mut child = namespace::run_in_namespace(&self.namespace_path(), || {
             command.spawn().map_err(LabError::io_context("start ssh"))
         })?;
@@ -134,6 +135,7 @@ fn ssh_arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
         "ServerAliveCountMax=3",
         "LogLevel=ERROR",
     ];
+
     let mut argv: Vec<String> = ["-F", "none", "-i"].map(str::to_owned).into();
     argv.push(dir.join(PRIVATE_KEY_FILE).display().to_string());
     argv.extend(options.into_iter().flat_map(|option| ["-o", option]).map(str::to_owned));

@@ -57,6 +57,7 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
     if let Some(note) = host::raise_max_map_count() {
         progress(LabEvent::Note(&note));
     }
+
     let mut lab = match Lab::open(dirs, &name) {
         Err(LabError::LabNotFound { .. }) => create_lab(dirs, &options, packages.as_ref())?,
         existing => existing?,
@@ -67,6 +68,7 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
     {
         return Err(LabError::SpecMismatch { name, difference });
     }
+
     lab.record.spec = options.spec;
     write_json_atomically(&lab.dir.join(RECORD_FILE), &lab.record)?;
     if !lab.record.spec.nodes.iter().all(|n| lab.machine(n).running_leader().is_some())
@@ -78,6 +80,7 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
             })
         })?;
     }
+
     package_server::ensure_package_server(&lab, &options.program)?;
     let booted = boot_stopped_nodes(&lab, progress)?;
     if !booted.is_empty() || !lab.known_hosts_path().exists() {
@@ -89,11 +92,13 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
                 .try_for_each(|n| lab.wait_for_ssh(n, Duration::from_secs(60)))
         })?;
     }
+
     if lab.record.lived_in {
         run_with_progress(progress, "apply the --lived-in settings", || {
             lived_in::apply_quirks(&lab)
         })?;
     }
+
     inventory::write_inventory_files(&lab, &options.inventory)?;
     Ok(LabUpOutcome { lab, booted })
 }
@@ -113,6 +118,7 @@ fn create_lab(
     if let Some(note) = host::low_memory_warning(&spec) {
         progress(LabEvent::Note(&note));
     }
+
     let cache = BuildCache::new(dirs.cache.clone());
     let kernel = kernel::ensure_kernel(&cache, options.kernel.as_deref(), progress)?;
     let image = image::ensure_image(&cache, suite, &options.variant, &kernel, progress)?;
@@ -126,12 +132,14 @@ fn create_lab(
             progress,
         )?;
     }
+
     let dir = dirs.lab_dir(&spec.name);
     // A directory without a record was left by a killed `up` or `down`.
     super::down::stop_and_delete_lab(&spec.name, &dir)?;
     for path in [dir.join("uml"), dir.join("empty"), dir.join("nodes")] {
         DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(LabError::io(&path))?;
     }
+
     let key = dir.join(inventory::REPOSITORY_KEY_FILE);
     fs::copy(repository.join(repository::PUBLIC_KEY_FILE), &key).map_err(LabError::io(&key))?;
     let packages = packages.map(|p| p.digest.clone());
@@ -182,6 +190,7 @@ fn system_difference(
     {
         return Some("its machines do not enforce this SELinux policy".into());
     }
+
     if let Some(package) = requested
         .variant
         .preinstalled
@@ -190,6 +199,7 @@ fn system_difference(
     {
         return Some(format!("its machines were created without --install {package}"));
     }
+
     if requested.variant.lived_in && !existing.lived_in {
         return Some("its machines were created without --lived-in".into());
     }
@@ -199,6 +209,7 @@ fn system_difference(
     if let Some(dir) = requested.kernel.as_ref().filter(|dir| !existing.kernel.starts_with(dir)) {
         return Some(format!("its machines do not run the kernel in {}", dir.display()));
     }
+
     packages
         .filter(|p| existing.packages.as_ref() != Some(&p.digest))
         .map(|_| "its repository was created without these packages".into())
@@ -214,6 +225,7 @@ fn boot_stopped_nodes(lab: &Lab, progress: ProgressCallback<'_>) -> Result<Vec<S
     if stopped.is_empty() {
         return Ok(Vec::new());
     }
+
     let title = if stopped.len() == 1 {
         format!("boot {}", stopped[0].name)
     } else {

@@ -36,6 +36,7 @@ pub fn spawn_sharing_directory(
         arguments.iter().map(|argument| argument.as_ptr()).chain([std::ptr::null()]).collect();
     let flags = c_long::from(libc::CLONE_FS | libc::SIGCHLD);
     let none = c_long::default();
+
     // SAFETY: Without CLONE_VM and without a new stack, `clone` copies the address space as `fork`
     // does. Other threads may have held locks at that moment, so the child allocates nothing and
     // calls only async-signal-safe functions. It never returns from this block. `pointers` ends

@@ -201,6 +201,7 @@ impl MasterClient {
             sessions::REQUEST,
             metaloggers::REQUEST,
         ];
+
         let mut batch = Vec::new();
         for request in always
             .into_iter()
@@ -211,6 +212,7 @@ impl MasterClient {
         {
             request.encode(&mut batch);
         }
+
         frame::send_frames(stream, info::REQUEST.name, &batch)?;
         let mut report = MasterReport {
             version,
@@ -230,6 +232,7 @@ impl MasterClient {
                 .transpose()?,
             optional_stats: OptionalStats::default(),
         };
+
         chunkservers::infer_removal_state(version, &report.chunks, &mut report.chunkservers);
         let now = report.info.clock_us.and_then(|us| u32::try_from(us / 1_000_000).ok());
         let stats = &mut report.optional_stats;
@@ -241,6 +244,7 @@ impl MasterClient {
             stats.classes = stats
                 .ok_or_record(classes::decode_classes(version, &request.receive_response(stream)?));
         }
+
         stats.check_loop = stats.ok_or_record(loops::decode_file_check_loop(
             &loops::FILE_CHECK_REQUEST.receive_response(stream)?,
         ));
@@ -258,6 +262,7 @@ impl MasterClient {
                 .map(|m| m.inode)
                 .take(MAX_RESOLVED_MISSING_CHUNKS)
                 .collect();
+
             if !inodes.is_empty() {
                 let places =
                     MasterClient::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
@@ -484,10 +489,12 @@ mod tests {
                     s.version.unwrap(),
                     s.queue
                 );
+
                 if version.starts_with('4') {
                     assert_eq!(s.load, ChunkserverLoad::Normal);
                     line += "|Normal";
                 }
+
                 assert_eq!(s.removal, DiskRemovalState::None);
                 line += &format!(
                     "|{maintenance}|{}|{}|{}|-|{}|{}|{}",
@@ -495,6 +502,7 @@ mod tests {
                 );
                 lines.push(line);
             }
+
             for s in report.chunkservers.iter().filter(|s| !s.connected) {
                 assert_eq!(s.version, None);
                 let maintenance = match (s.maintenance, version.starts_with('4')) {
@@ -508,10 +516,12 @@ mod tests {
                 };
                 lines.push(format!("{}|{}|{}|{maintenance}", s.address, s.port, s.id));
             }
+
             let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.CS.txt"))
                 .iter()
                 .map(|l| l[1..].join("|"))
                 .collect();
+
             // mfscli ran a moment earlier or later, so the countdown may differ slightly.
             if let (Some(actual), Some(theirs)) = (lines.last_mut(), expected.last())
                 && let (Some(a), Some(b)) = (parse_seconds_left(actual), parse_seconds_left(theirs))
@@ -535,6 +545,7 @@ mod tests {
             assert_eq!(report.chunkservers[1].removal, DiskRemovalState::None);
             report.chunkservers[0].removal
         };
+
         let old = ReleaseVersion::new(2, 0, 91);
         assert_eq!(removal(old, &|_| {}), DiskRemovalState::Ready);
         assert_eq!(
@@ -615,6 +626,7 @@ mod tests {
             assert_eq!(chunks.all, chunks.regular);
             assert_eq!(chunks.all.single_copy, 0);
             assert_eq!(chunks.all.live_chunks(), 7);
+
             let rows = read_mfscli_rows(version, &format!("{state}.IC.txt"));
             for (class, count) in [
                 ("missing", chunks.all.missing),
@@ -628,6 +640,7 @@ mod tests {
                 let line = rows.iter().find(|l| l[1] == format!("chunkclass {class}:")).unwrap();
                 assert_eq!(line[2], count.to_string(), "{version} {state}: {class}");
             }
+
             for line in rows.iter().filter(|l| l.len() == 5) {
                 // 4.x counts redundancy levels: one less than copies
                 let shift = usize::from(version.starts_with('4'));
@@ -766,6 +779,7 @@ mod tests {
                     if replay.messages.is_empty() {
                         continue; // not every chunkserver's answer was kept in every state
                     }
+
                     let disks = ChunkserverClient::query_disks(&mut replay).unwrap();
                     assert_eq!(disks.len(), 1);
                     let disk = &disks[0];
@@ -841,6 +855,7 @@ mod tests {
             entry.extend([64_000_u64, 4096, micros, 700, 80_000].map(u64::to_be_bytes).concat());
             entry.extend([count, 1, 4, 2_000_000, 700, 50_000].map(u32::to_be_bytes).concat());
         }
+
         let disk = decode_disk_entry(&entry);
         let DiskIoStats { bytes_read, bytes_written, read, write, fsync } = disk.last_minute_io;
         assert_eq!(
@@ -911,6 +926,7 @@ mod tests {
                 "INFO: cannot read the answer of 150 bytes: unknown form",
             ),
         ];
+
         for (name, mut peer, expected) in cases {
             assert_eq!(
                 MasterClient::query_report(&mut peer).unwrap_err().to_string(),
@@ -965,6 +981,7 @@ mod tests {
         let _ = loops::decode_file_check_loop(bytes);
         let _ = loops::decode_chunk_loop(bytes);
         let _ = missing::decode_missing_summary(bytes);
+
         for v in [
             ReleaseVersion::new(2, 0, 89),
             ReleaseVersion::new(3, 0, 30),
@@ -1075,12 +1092,14 @@ mod tests {
                             class.directories
                         );
                         assert_eq!(mine, line[1..7].join("|"), "{state}");
+
                         let number = |at: usize| line[at].parse::<u64>().unwrap_or(0);
                         assert_eq!(
                             (class.under, class.exact + class.over),
                             (number(7), number(8) + number(9) + number(10)),
                             "{state} {line:?}"
                         );
+
                         // three sets of labels: to create, to keep, to archive
                         assert_eq!(
                             [word(class.keep_fulfillment), &class.copies.to_string()],
@@ -1095,6 +1114,7 @@ mod tests {
                     }
                     return;
                 }
+
                 let common: Vec<&Vec<String>> = lines.iter().filter(|l| l[1] == "COMMON").collect();
                 assert_eq!(classes.len(), common.len(), "{version} {state}");
                 for (class, line) in classes.iter().zip(common) {
@@ -1107,6 +1127,7 @@ mod tests {
                         [&line[2], &line[3], &line[12], &line[13]].map(String::as_str).join("|"),
                         "{state}"
                     );
+
                     let keep = lines
                         .iter()
                         .find(|l| l[1] == "KEEP" && l[2] == class.id.to_string())
@@ -1129,6 +1150,7 @@ mod tests {
                         ChunkPlacement::parse(&keep[12]).unwrap(),
                         "{state} {keep:?}"
                     );
+
                     let archive =
                         lines.iter().find(|l| l[1] == "ARCH" && l[2] == class.id.to_string());
                     let archive = archive.map(|l| (l[11].replace("EC ", "EC"), line[9].clone()));
@@ -1140,6 +1162,7 @@ mod tests {
                         archive,
                         "{state}"
                     );
+
                     let named = class.name.strip_prefix("EC").map(str::to_owned);
                     assert_eq!(class.archive_ec.map(|ec| ec.to_string()), named, "{state}");
                 }
@@ -1158,6 +1181,7 @@ mod tests {
                 bytes[counters + 185] = keep;
                 classes::decode_classes(ReleaseVersion::new(4, 59, 2), &bytes).unwrap()[0].modes
             };
+
             let standard = LabelMode::Standard;
             let strict = LabelMode::Strict;
             let keep =
@@ -1259,6 +1283,7 @@ mod tests {
                         .extend((1..=3_u64).flat_map(|n| (u64::from(base) * 10 + n).to_be_bytes()));
                 }
             }
+
             assert_eq!(payload.len(), 212 + 107);
             let quotas = quotas::decode_quotas(&payload, Some(1_000_000)).unwrap();
             assert_eq!(
@@ -1279,6 +1304,7 @@ mod tests {
                 (Some(0), None, true)
             );
             assert_eq!(quotas[1].state.grace, None, "that is the master's own");
+
             let proj = &quotas[2];
             assert_eq!(
                 (proj.state.grace, proj.since, proj.exceeded, proj.blocked_in),
@@ -1329,6 +1355,7 @@ mod tests {
                         "data": hex(response),
                     }));
                 }
+
                 let stats = MasterClient::query_report(&mut replay).unwrap().optional_stats;
                 assert_eq!(stats.missing.unwrap().listed, 3, "{version}");
                 assert_eq!(

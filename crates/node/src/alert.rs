@@ -104,6 +104,7 @@ pub fn write_to_inbox(
     let text = to_single_line(text);
     let file = inbox.join(name);
     fs::write(&file, format!("{}\n{kind}\n{text}\n.\n", severity.as_str())).ok()?;
+
     let mut paths: Vec<PathBuf> =
         fs::read_dir(inbox).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     if paths.len() > MAX_INBOX_FILES {

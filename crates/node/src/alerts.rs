@@ -57,6 +57,7 @@ pub fn run_alert_command(args: &[String]) -> ExitCode {
     else {
         return crate::print_with_status((USAGE.to_owned(), 64));
     };
+
     rustix::process::umask(Mode::from_raw_mode(0o077));
     let conf = match read_config() {
         Ok(conf) => conf,
@@ -73,6 +74,7 @@ pub fn run_alert_command(args: &[String]) -> ExitCode {
         disk::DISK_SUBCOMMAND => disk::execute_disk_subcommand(&conf, rest),
         _ => Err(AlertCommandError::Usage),
     };
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(AlertCommandError::Usage) => fail_with_message(USAGE, 64),

@@ -84,6 +84,7 @@ fn find_ethernet_link(
         }
         Err(_) => interface.to_owned(),
     };
+
     let named = || entries.iter().filter(|entry| entry.interface_name == name);
     let flags = named().next().ok_or_else(|| format!("there is no interface {name}"))?.flags;
     let link = named().find_map(|entry| entry.address?.as_link_addr().copied());

@@ -95,6 +95,7 @@ fn last_journal_lines(journalctl_args: &[&str], pattern: &str) -> VecDeque<Strin
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
+
     let Ok(mut child) = command.spawn() else { return last };
     let lines = child
         .stdout
@@ -111,6 +112,7 @@ fn last_journal_lines(journalctl_args: &[&str], pattern: &str) -> VecDeque<Strin
         }
         last.push_back(line);
     }
+
     let _ = child.wait();
     last
 }

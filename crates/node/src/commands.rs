@@ -132,11 +132,13 @@ pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option
         print_text(&text);
         Ok(())
     };
+
     // mfsctl runs these with its own program, also next to an installed release whose files must
     // stay as they are.
     if !matches!(name.as_str(), "image-space" | "save-image" | "saved-image") {
         prepare_run_directory(settings);
     }
+
     let result = match name.as_str() {
         "prepare" => check_state_directories(settings),
         "explain" => print_output(explain::render_explanation(settings)),

@@ -45,6 +45,7 @@ impl ConnectionTracker {
             self.schedule = None;
             return;
         }
+
         let (due, interval) = *self
             .schedule
             .get_or_insert((tick.now + FIRST_INTERVAL_SECONDS, FIRST_INTERVAL_SECONDS));
@@ -169,6 +170,7 @@ mod tests {
             &line(9, 4, "06"),
         ]
         .concat();
+
         let table = table + &line(1, 5, "01") + &line(9, 9, "01");
         let expected = ("10.0.0.9:9421".parse().unwrap(), "10.0.0.3:700".parse().unwrap());
         assert_eq!(

@@ -115,6 +115,7 @@ impl CorruptionWatch {
         if self.kernel_log.is_none() && is_due {
             self.kernel_log = KernelLog::open(tick.settings).ok();
         }
+
         let reports =
             self.kernel_log.as_mut().map(|log| log.read_reports(tick.settings)).unwrap_or_default();
         let settings = Arc::clone(tick.settings);

@@ -193,16 +193,19 @@ impl HaAgent {
             if self.core.externally_controlled {
                 readers::interrupt_all_readers();
             }
+
             self.save_standalone_cause();
             self.with_monitors(|monitors, tick, core, machine| {
                 monitors.on_tick(tick, core, machine)
             });
             self.restart_master_if_changes_missing();
             self.advance_crash_verification();
+
             // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog
             // is needed most.
             let may_be_primary = self.observed.is_primary()
                 || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
+
             // During an operator's hold nobody would take over from a node that reboots.
             let should_arm_watchdog = may_be_primary && uptime_ms() >= self.core.runtime.hold_until;
             self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);

@@ -163,12 +163,14 @@ fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
             return ExitCode::from(78);
         }
     };
+
     alert::init_inbox_directories(&settings);
     let started_by_systemd = matches!(
         command,
         "worker" | "agent" | "before-master" | "exec-master" | "bring-up" | "warm-standby"
     );
     LOG_VIA_LOGGER.store(!started_by_systemd, Ordering::Relaxed);
+
     let _ = std::fs::create_dir_all(&settings.run_dir);
     if !settings.var_dir.is_dir() {
         let _ = files::create_private_directory(&settings.var_dir);

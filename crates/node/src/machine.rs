@@ -175,6 +175,7 @@ impl LocalMachine {
         if let Some(stream) = self.drbd_events.as_ref().filter(|_| has_event) {
             stream.clear_pending_event();
         }
+
         let now = uptime_ms();
         let proc_drbd = self.read_proc_file("drbd");
         self.proc_drbd_state = drbd::parse_drbd8_state(&proc_drbd, &settings.minor);
@@ -194,6 +195,7 @@ impl LocalMachine {
             self.cached_drbd9_state =
                 events.ok().map(|events| (now, drbd::parse_drbd9_state(&events, &settings.peer)));
         }
+
         self.cached_drbd9_state
             .as_ref()
             .map(|(_, drbd_state)| drbd_state.clone())
@@ -233,9 +235,11 @@ impl LocalMachine {
             mount_point,
         )
         .is_some_and(is_relevant);
+
         if self.system_slice.is_none() {
             self.system_slice = find_system_slice(&settings.sys);
         }
+
         // A standby on which mfsmaster's unit has no process skips the scan of all processes and
         // connections.
         let is_idle_standby =
@@ -297,6 +301,7 @@ impl LocalMachine {
                 .copied()
                 .find(|pid| parent(pid).is_none_or(|parent| !candidates.contains(&parent)))
         };
+
         let from_cgroup =
             || find_main_process(list_unit_pids(self.system_slice.as_ref()?, MASTER_UNIT));
         self.master_pid = self
@@ -409,15 +414,18 @@ mod tests {
             )
             .unwrap();
         };
+
         let mut machine = LocalMachine::new(dir.path());
         process(10, "mfsmaster", "mfs-ha.service");
         process(11, "sh", MASTER_UNIT);
         assert_eq!(machine.find_master_pid(), None);
+
         process(12, "mfsmaster", MASTER_UNIT);
         assert_eq!(
             (machine.find_master_pid(), machine.scheduler_state(12)),
             (Some(12), Some(('S', 42)))
         );
+
         fs::remove_dir_all(dir.path().join("12")).unwrap();
         assert_eq!((machine.find_master_pid(), machine.scheduler_state(12)), (None, None));
         process(13, "mfsmaster", MASTER_UNIT);
@@ -444,6 +452,7 @@ mod tests {
             [&group, &process].iter().for_each(|made| fs::create_dir_all(made).unwrap());
             fs::write(process.join("comm"), "mfsmaster\n").unwrap();
             fs::write(process.join("cgroup"), format!("0::/other.slice/{MASTER_UNIT}\n")).unwrap();
+
             let runs = |role: &str| {
                 LocalMachine::new(dir.path())
                     .observe(
@@ -456,6 +465,7 @@ mod tests {
                     .master_running
             };
             assert_eq!([runs("Secondary"), runs("Primary")], [false, true]);
+
             fs::write(group.join("cgroup.procs"), "12\n").unwrap();
             assert!(runs("Secondary") && unit_has_processes(&settings, MASTER_UNIT));
         }

@@ -146,6 +146,7 @@ fn end_expired_maintenance(dir: &Path) -> ExitCode {
             }
             continue;
         }
+
         let reason = match limit.query_master(move |master| {
             MasterClient::send_chunkserver_command(
                 master,
@@ -165,6 +166,7 @@ fn end_expired_maintenance(dir: &Path) -> ExitCode {
             Ok(answer) => answer.description(),
             Err(reason) => format!("{}: {reason}", limit.master),
         };
+
         status = fail_with_message(
             &format!(
                 "the time of {server}'s maintenance is over, but it could not be ended (will try \

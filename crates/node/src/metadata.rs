@@ -254,12 +254,14 @@ fn quarantine_metadata_from_version(
             quarantine.move_file_in(&data.join(name))?;
         }
     }
+
     // Metaloggers ask for this name.
     let usual = data.join("metadata.mfs.back");
     if !usual.exists() {
         fs::hard_link(data.join(&earlier.name), &usual)
             .map_err(|e| format!("{}: {e}", usual.display()))?;
     }
+
     log_message(&format!(
         "metadata: mfsmaster cannot start from version {fatal_version}: moved away"
     ));

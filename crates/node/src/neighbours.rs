@@ -72,6 +72,7 @@ pub fn announce_address(settings: &HaSettings, interface: &str, address: &str) {
     {
         return;
     }
+
     let arping = |args: &[&str]| {
         drop(subprocess::run_with_timeout(
             Duration::from_secs(5),
@@ -103,6 +104,7 @@ fn send_announcement(settings: &HaSettings, address: &str, query_routers: bool) 
         .find_map(|entry| entry.address?.as_link_addr().copied())?;
     let vip = address.parse::<Ipv4Addr>().ok()?;
     let mac = link.addr().filter(|_| link.halen() == BROADCAST_MAC.len())?;
+
     // A packet socket without a protocol receives nothing.
     let packet_socket = socket(AddressFamily::PACKET, SocketType::RAW, None).ok()?;
     send_frame(&packet_socket, &link, &build_arp_frame(ArpOperation::Reply, mac, vip, vip));

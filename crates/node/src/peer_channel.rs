@@ -338,6 +338,7 @@ mod tests {
             (Some(true), "1 5 0 0 0\n".to_owned())
         );
         assert_eq!(send("wrong", &request("mfs", "m2", "-")), (Some(false), String::new()));
+
         let extra_field = format!("{} more", request("mfs", "m2", "-"));
         for fields in [
             &request("other", "m2", "-"),

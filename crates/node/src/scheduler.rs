@@ -67,6 +67,7 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
         }),
         _ => return crate::print_with_status((USAGE.to_owned(), 64)),
     };
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(JobError::Postponed(reason)) => crate::log_failure(
@@ -101,6 +102,7 @@ fn run_tick(context: &JobContext) -> Result<(), JobError> {
         .filter(is_due)
         .map(|job| format!("mfs-job@{}.service", job.name))
         .collect();
+
     // Starting a unit that is already running has no effect.
     if !units.is_empty()
         && let Err(output) = run_with_timeout(
@@ -110,6 +112,7 @@ fn run_tick(context: &JobContext) -> Result<(), JobError> {
     {
         log_message(&format!("{} cannot be started: {output}", units.join(", ")));
     }
+
     if context.config.sends_alerts && context.is_active_master() {
         data_health::check_and_alert(context, &state)?;
     }

@@ -135,6 +135,7 @@ impl HaSettings {
                 .map(str::to_owned)
                 .collect()
         };
+
         Ok(Self {
             node: required("NODE")?,
             peer: required("PEER")?,
@@ -258,6 +259,7 @@ mod tests {
                     WITNESS_SECRET='it'\\''s $HOME'\n\
                     MASTER_PORT=9421\n\
                     INTERFACE=\n";
+
         let settings = HaSettings::parse(text).unwrap();
         assert_eq!(
             (settings.node.as_str(), settings.witness_secret.as_str()),

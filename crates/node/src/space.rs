@@ -96,6 +96,7 @@ impl SpaceMonitor {
             self.next_check_at = 0;
             return;
         }
+
         self.clear_markers_until = None;
         if self.poll_xfs_activity(tick.settings) || tick.settings.run_dir.join("was-full").exists()
         {
@@ -104,6 +105,7 @@ impl SpaceMonitor {
         if tick.now < self.next_check_at {
             return;
         }
+
         let housekeeping_due = tick.now >= self.next_housekeeping_at;
         self.next_check_at =
             if housekeeping_due { tick.now + 60 } else { self.next_housekeeping_at };
@@ -114,6 +116,7 @@ impl SpaceMonitor {
         if trim_due {
             self.next_trim_at = tick.now + 600;
         }
+
         let settings = Arc::clone(tick.settings);
         let task = self.housekeeping_task.clone();
         self.check_task.spawn_if_idle(move || {
@@ -138,15 +141,18 @@ impl SpaceMonitor {
         else {
             return true;
         };
+
         let extents = text.lines().next().unwrap_or_default();
         let written = text
             .lines()
             .find_map(|line| line.strip_prefix("xpc ")?.split(' ').nth(1)?.parse::<u64>().ok());
         let Some(written) = written else { return true };
+
         // Written data use up space before their extents are allocated.
         if extents == self.xfs_counters.0 && written.saturating_sub(self.xfs_counters.1) < MIB / 2 {
             return false;
         }
+
         self.xfs_counters = (extents.to_owned(), written);
         true
     }
@@ -237,10 +243,12 @@ fn check_volume_space(settings: &HaSettings) -> Option<VolumeSpace> {
     let in_reserve = if has_reserve { thresholds.reserve_mib } else { 0 };
     let status_line =
         format!("{} {} {} {in_reserve}", state.as_str(), space.free_mib, space.total_mib);
+
     if status_line != before {
         let _ = files::write_atomically(&status_file, &status_line);
     }
     release_reserve_if_full(settings, space, thresholds);
+
     let summary = format!(
         "{} MiB of {} MiB free on {}, {in_reserve} MiB in reserve",
         space.free_mib, space.total_mib, settings.mount_point

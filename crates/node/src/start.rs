@@ -125,12 +125,14 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
             settings.device
         ));
     }
+
     if let Some(error) = preload::find_flush_error(settings) {
         return Err(format!(
             "the changelog could not be flushed ({error}): this node must be demoted, so that the \
              volume is mounted again"
         ));
     }
+
     emergency::remove_truncated_emergency_file(data);
     let was_full = space::prepare_space_for_start(settings);
     let volume = machine.read_drbd_state(settings);
@@ -141,10 +143,12 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
     if !data.is_dir() {
         return Err(format!("there is no directory {}", data.display()));
     }
+
     check_configured_data_path(settings)?;
     if find_mount_source(&mounts, &data.to_string_lossy()).is_some() {
         return Err(format!("{} is a separate mount, not on {}", data.display(), settings.device));
     }
+
     let (user, group, home) =
         config::resolve_master_account(&settings.master_cfg, &settings.passwd)?;
     fix_data_ownership(data, user, group)?;
@@ -171,6 +175,7 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
         version_output: version_output.clone(),
         session_sustain,
     };
+
     let find_nonexistent = |data: &Path, base: &str, logs: &[u32], new: &[CreatedChunk]| {
         find_nonexistent_chunks(settings, data, base, logs, new)
     };
@@ -182,11 +187,13 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
             emergency::select_emergency_metadata(settings, user, home.as_deref(), start_files)
         },
     )?;
+
     release::handle_release_change(settings, &version_output, &start.files);
     if !start.uses_emergency_metadata {
         emergency::record_start(settings);
         record_start_version(settings, start.version);
     }
+
     log_message(&format!(
         "metadata: {}; start option: {}",
         start.description,
@@ -210,6 +217,7 @@ pub fn check_configured_data_path(settings: &HaSettings) -> Result<(), String> {
     {
         return Ok(());
     }
+
     Err(format!(
         "{} has {} as DATA_PATH, not {}: mfsmaster would serve another file system (mfsctl \
          provision --only master-config corrects it)",
@@ -273,6 +281,7 @@ fn find_nonexistent_chunks(
     if let Some(other) = servers.iter().find(|server| !witnesses.contains(&&server.to_string())) {
         return Err(format!("chunkserver {other} is not a witness"));
     }
+
     let new = new.get(new.len().saturating_sub(MAX_CHUNKS_PER_QUERY)..).unwrap_or_default();
     let chunks: Vec<u64> = new.iter().map(|new| new.chunk).collect();
     let HaSettings { resource, node, witness_secret: secret, witness_port: port, .. } = settings;
@@ -302,6 +311,7 @@ fn find_nonexistent_chunks(
             .map(|(server, queries)| (server, queries.join().ok().flatten()))
             .collect::<Vec<_>>()
     });
+
     let mut existing = Vec::new();
     for (server, answer) in answers {
         existing.extend(answer.ok_or_else(|| {

@@ -97,6 +97,7 @@ impl RoleChangeTimeline {
         let direction = RoleChangeDirection::of_step(step).filter(|_| !in_place);
         let mut context = StepContext::new(Arc::clone(settings), self.started_at(direction));
         context.in_place = in_place;
+
         // The virtual IP is also removed on its own, outside a demotion.
         if let Some(direction) = direction
             .filter(|_| context.role_change_started_at.is_none() && step != FailoverStep::RemoveVip)
@@ -192,9 +193,11 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
         }
         _ => Some(StepLock::acquire(&context.settings, lock::ROLE_LOCK_FILE)),
     };
+
     if context.deadline.has_expired() {
         return Err(StepError::Failed("the lock was released after the deadline".to_owned()));
     }
+
     // An operator may have demoted this node meanwhile.
     if lock.as_ref().is_some_and(StepLock::had_to_wait)
         && matches!(
@@ -261,6 +264,7 @@ fn restart_keepalived(context: &StepContext) -> Result<(), String> {
     {
         return Ok(());
     }
+
     let requested_role =
         context.state_files().read_value("wish").unwrap_or_else(|| "none".to_owned());
     let message = format!(
@@ -269,6 +273,7 @@ fn restart_keepalived(context: &StepContext) -> Result<(), String> {
     );
     log_message(&message);
     raise_alert(AlertSeverity::Warning, "keepalived-restarted", &message);
+
     let restarted = context::run_with_timeout(
         context.settings.stop_timeout + 100,
         "systemctl",

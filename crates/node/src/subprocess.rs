@@ -103,12 +103,14 @@ pub fn run_while(
         .stderr(writer)
         .process_group(0)
         .env_remove(NOTIFY_SOCKET_VARIABLE);
+
     // Consume the command, because the ends of the pipe that it holds would hide the program's
     // exit.
     let command = std::mem::replace(command, Command::new(command.get_program()));
     let Some(mut child) = spawn_while(command, &mut should_continue)? else {
         return Ok(ProgramOutcome { status: None, output: String::new() });
     };
+
     let mut captured = Vec::new();
     let mut terminated_at = None::<Instant>;
     let mut delay = Duration::from_micros(250);
@@ -130,6 +132,7 @@ pub fn run_while(
             }
             _ => {}
         }
+
         if closed {
             thread::sleep(delay);
             delay = (delay * 2).min(Duration::from_millis(20));
@@ -240,6 +243,7 @@ mod tests {
             matches!(fail(30_000, "sh", "exit 3"), ProgramError::FailedSilently { status, .. } if status.code() == Some(3))
         );
         assert!(matches!(fail(100, "sh", "sleep 30"), ProgramError::TimedOut { .. }));
+
         let missing = fail(30_000, "/no/such/program", "");
         assert!(
             matches!(missing, ProgramError::NotStarted { source, .. } if source.kind() == io::ErrorKind::NotFound)

@@ -72,10 +72,12 @@ pub fn with_data_directory<T>(
         }
         return reader(&settings.data_path, "the mounted volume");
     }
+
     let volume = machine.read_drbd_state(settings);
     if volume.role.is_empty() {
         return Err(format!("resource {} is not up", settings.resource));
     }
+
     let received_before = volume.may_be_connected().then(|| received_counter(settings));
     if received_before.is_some()
         && (volume.role.as_str(), volume.peer_role.as_str(), volume.disk.as_str())
@@ -86,6 +88,7 @@ pub fn with_data_directory<T>(
             "it is {connection}, {disk}, and the peer is {peer_role}: it receives the peer's writes"
         ));
     }
+
     if received_before.as_ref().is_some_and(String::is_empty) {
         return Err(
             "DRBD's count of received data cannot be read, so a write by the peer would go \
@@ -93,12 +96,14 @@ pub fn with_data_directory<T>(
                 .to_owned(),
         );
     }
+
     let _lock =
         files::acquire_lock_file(&settings.run_dir.join("view.lock"), Duration::from_secs(30))
             .ok_or("another view is open")?;
     let _until_it_is_closed = signals::DeferredSignals::begin();
     let snapshot = VolumeSnapshot { settings };
     snapshot.unmount_and_remove();
+
     let read = reader(&snapshot.create_and_mount()?, "a snapshot of the volume")?;
     let volume_after = machine.read_drbd_state(settings);
     match received_before {
@@ -193,6 +198,7 @@ impl VolumeSnapshot<'_> {
             capture_matching_lines(Command::new("dmsetup").args(["table", &backing]), is_digit)
                 .ok_or_else(|| format!("{backing} is not a logical volume"))?;
         let kinds = table.lines().filter_map(|line| line.split(' ').nth(2));
+
         if let Some(kind) = kinds.into_iter().find(|kind| !matches!(*kind, "linear" | "striped")) {
             return Err(format!(
                 "{backing} has the type {kind}, which cannot be mapped a second time"
@@ -202,6 +208,7 @@ impl VolumeSnapshot<'_> {
             let _ =
                 run_with_timeout(COMMAND_TIMEOUT, Command::new("modprobe").args(["-q", module]));
         }
+
         let free = crate::start::release::free_bytes(var) >> 20;
         if free < REQUIRED_FREE_MIB {
             return Err(format!(
@@ -209,20 +216,24 @@ impl VolumeSnapshot<'_> {
                 var.display()
             ));
         }
+
         let cow_file = self.cow_file_path();
         File::create(&cow_file)
             .and_then(|file| file.set_len(256 << 20))
             .map_err(|_| format!("{} cannot be written", var.display()))?;
+
         let device = run_with_timeout(
             COMMAND_TIMEOUT,
             Command::new("losetup").args(["-f", "--show"]).arg(&cow_file),
         )
         .map_err(|output| format!("no loop device: {output}"))?;
         let mapped = self.create_mappings(&table, &size, &device);
+
         // The loop device and its file disappear together with the mapping that uses them.
         let _ = run_with_timeout(COMMAND_TIMEOUT, Command::new("losetup").args(["-d", &device]));
         let _ = fs::remove_file(&cow_file);
         mapped?;
+
         let directory = run_dir.join("view");
         files::create_private_directory(&directory).map_err(|e| e.to_string())?;
         let mut mount = Command::new("mount");
@@ -237,6 +248,7 @@ impl VolumeSnapshot<'_> {
             .arg(&directory);
         run_with_timeout(COMMAND_TIMEOUT, &mut mount)
             .map_err(|output| format!("the volume cannot be read: {output}"))?;
+
         let inside = data_path.strip_prefix(mount_point).unwrap_or(data_path);
         let inside = directory.join(inside);
         match fs::metadata(&inside) {
@@ -259,6 +271,7 @@ impl VolumeSnapshot<'_> {
         let snapshot =
             format!("0 {sectors} snapshot /dev/mapper/{ORIGIN_MAPPING} {cow_device} N 8");
         let mapping_error = |output: &str| format!("the volume cannot be mapped: {output}");
+
         // The table of a volume with several segments has several lines, which dmsetup accepts only
         // on standard input.
         let mut base = Command::new("dmsetup");
@@ -266,6 +279,7 @@ impl VolumeSnapshot<'_> {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
+
         let result = base.spawn().and_then(|mut child| {
             // A write error is harmless: dmsetup does not need what it does not read.
             let _ = child.stdin.take().map(|mut input| writeln!(input, "{table}"));
@@ -275,6 +289,7 @@ impl VolumeSnapshot<'_> {
         if !result.status.success() {
             return Err(mapping_error(String::from_utf8_lossy(&result.stderr).trim()));
         }
+
         run_with_timeout(
             COMMAND_TIMEOUT,
             Command::new("dmsetup").args(["create", SNAPSHOT_MAPPING, "--table", &snapshot]),
@@ -303,6 +318,7 @@ impl VolumeSnapshot<'_> {
                 thread::sleep(Duration::from_millis(200));
             }
         }
+
         for name in [SNAPSHOT_MAPPING, ORIGIN_MAPPING] {
             let exists =
                 run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").args(["info", name]))
@@ -317,6 +333,7 @@ impl VolumeSnapshot<'_> {
                 log_message(&format!("view: {name} stays"));
             }
         }
+
         let _ = fs::remove_dir(&directory);
         let _ = fs::remove_file(self.cow_file_path());
     }

@@ -170,10 +170,12 @@ pub fn query_witness_if_needed(
     else {
         return WitnessReply::Silent;
     };
+
     let ResponseFields { verdict, holder, token: held_token, revision, known_report } = response;
     if verdict == WitnessVerdict::Abstained {
         return WitnessReply::Abstained { revision };
     }
+
     let is_ours = holder == request.node;
     let is_free = holder == EMPTY_FIELD;
     WitnessReply::Answered {
@@ -268,6 +270,7 @@ fn exchange_messages_if_needed(
     let nonce = channel.receive().filter(|_| is_still_needed())?;
     let WitnessRequest { resource, node, secret, context, .. } = request;
     let context = context.filter(|_| nonce.starts_with(EXTENDED_NONCE_PREFIX));
+
     // Older witnesses do not know `peek`, and their `get` changes nothing either.
     let verb = if verb == "peek" && context.is_none() { "get" } else { verb };
     let extension =
@@ -282,6 +285,7 @@ fn exchange_messages_if_needed(
         }
         _ => return None,
     };
+
     Some(ResponseFields {
         verdict: parse_verdict(verdict)?,
         holder: holder.clone(),
@@ -327,9 +331,11 @@ pub fn configured_witnesses(settings: &HaSettings) -> (WitnessSet, Vec<SocketAdd
                     .unwrap_or(0)
         })
     };
+
     let now = parse_set(&settings.witnesses.join(" "));
     let earlier = settings.earlier_witnesses.as_ref().map(|words| words.join(" "));
     let mut earlier = earlier.iter().flat_map(|lists| lists.split(';')).map(parse_set);
+
     // This leaks a few bytes, and only if an interrupted change of the witnesses is followed by
     // another.
     let lists = WitnessSet {
@@ -358,6 +364,7 @@ mod tests {
                 .chain(lists.older.iter().copied())
                 .collect::<Vec<_>>()
         };
+
         assert_eq!((lists(""), lists("none")), (vec![0b11], vec![0b11, 0]));
         assert_eq!(
             lists("10.0.0.2 10.0.0.3; 10.0.0.4;10.0.0.1; none"),

@@ -90,18 +90,21 @@ fn serve_request() -> Result<(), u8> {
     if settings.value("SECRET").is_empty() {
         return Err(EXIT_NOT_CONFIGURED);
     }
+
     check_remote_address(&settings)?;
     let uuid =
         files::read_first_line(&settings.path_or("PROC", "/proc").join("sys/kernel/random/uuid"))
             .ok_or(EXIT_FAILED)?;
     let nonce = format!("{EXTENDED_NONCE_PREFIX}{uuid}");
     send_line(&nonce)?;
+
     let mut line = String::new();
     std::io::stdin()
         .lock()
         .take(MAX_MESSAGE_BYTES)
         .read_line(&mut line)
         .map_err(|_| EXIT_BAD_REQUEST)?;
+
     let fields: Vec<&str> =
         line.strip_suffix('\n').ok_or(EXIT_FAILED)?.split_ascii_whitespace().collect();
     let is_well_formed = fields
@@ -113,11 +116,13 @@ fn serve_request() -> Result<(), u8> {
     else {
         return Err(EXIT_BAD_REQUEST);
     };
+
     let context = if extension.is_empty() {
         None
     } else {
         Some(parse_context(extension).ok_or(EXIT_BAD_REQUEST)?)
     };
+
     // While the secret is being changed, a master may still use an earlier one. The response is
     // sealed with the secret that it used.
     let secrets = [settings.value("SECRET")]
@@ -128,6 +133,7 @@ fn serve_request() -> Result<(), u8> {
         Transcript::open(&mut transcript, &fields.join(" ")).is_some().then_some(transcript)
     };
     let mut transcript = transcripts.find_map(authenticate).ok_or(EXIT_REFUSED)?;
+
     if resource != settings.value("RESOURCE") || !settings.list_contains("NODES", node) {
         return Err(EXIT_BAD_REQUEST);
     }
@@ -144,6 +150,7 @@ fn serve_request() -> Result<(), u8> {
         &transcript.seal(&format!("{} {holder} {token}{extension}", format_verdict(verdict))),
     );
     log_entry.inspect(|log_entry| log_message(log_entry));
+
     // A claim must not wait for a second write to the disk.
     reports::store_new_report(&settings, &request, known_report).and(sent)
 }

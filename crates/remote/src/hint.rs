@@ -180,11 +180,13 @@ mod tests {
             .hint()
             .unwrap()
         };
+
         assert!(auth("root", AuthFailure::CredentialsRejected, false).contains("`ssh.user`"));
         assert!(auth("root", AuthFailure::CredentialsRejected, true).contains("`ssh.jump`"));
         assert!(!auth("admin", AuthFailure::CredentialsRejected, false).contains("inventory"));
         let full = auth("root", AuthFailure::TooManyAgentKeys, false);
         assert!(full.contains("`ssh.identity`") && !full.contains("ssh-add"), "{full}");
+
         let away = auth("admin", AuthFailure::AccountRejected, false);
         assert!(away.contains("`journalctl -t sshd ") && !away.contains("ssh-add"), "{away}");
         let shell = |output: &str| {
@@ -195,6 +197,7 @@ mod tests {
                 .contains("`ssh.user`")
         );
         assert!(shell("This account is currently not available.").contains("/etc/passwd"));
+
         let expired = "WARNING: Your password has expired.; Password change required but no TTY \
                        available.";
         assert!(

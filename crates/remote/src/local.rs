@@ -66,6 +66,7 @@ impl LocalTransport {
                 let _ = close_signal.recv();
             });
         }
+
         let mut stdout = Vec::new();
         let mut deadline = started + request.timeout;
         let reached_eof = loop {
@@ -82,10 +83,12 @@ impl LocalTransport {
             } else {
                 stdout.extend(piece);
             }
+
             if Instant::now() >= deadline {
                 break false;
             }
         };
+
         let is_stopped = sink.is_some() && stdin_guard.is_none();
         drop(stdin_guard);
         let status = wait_for_exit(&mut child, deadline);
@@ -100,6 +103,7 @@ impl LocalTransport {
                 Err(request.timeout_error(&self.node, stdout))
             };
         };
+
         let output = CommandOutput {
             exit: to_command_exit(status),
             stdout,
@@ -139,6 +143,7 @@ impl Transport for LocalTransport {
                 .and_then(|()| stdin.flush())
                 .map_err(|e| self.lost_error(e))?;
         }
+
         let (send, receive) = mpsc::channel();
         if let Some(stdout) = child.stdout.take() {
             thread::spawn(move || {
@@ -149,6 +154,7 @@ impl Transport for LocalTransport {
                 io::copy(&mut lines, &mut io::sink())
             });
         }
+
         let error = match receive.recv_timeout(request.timeout) {
             Ok(Ok(line)) if !line.is_empty() => {
                 self.held_command = Some(child);
@@ -333,6 +339,7 @@ mod tests {
                     ControlFlow::Continue(())
                 }
             });
+
         assert!(
             matches!(end, Ok(StreamOutcome::Stopped))
                 && calls >= 2
@@ -340,6 +347,7 @@ mod tests {
             "{end:?} {calls} {received:?}"
         );
         assert!(std::path::Path::new(&over).exists(), "it ended by itself, it was not killed");
+
         let ended = transport.stream(
             &CommandRequest::new(["sh", "-c", "echo x; echo why >&2; exit 3"]),
             &mut |_| ControlFlow::Continue(()),
@@ -349,11 +357,13 @@ mod tests {
             (output.exit.clone(), output.stderr_text().as_str()),
             (CommandExit::Code(3), "why\n")
         );
+
         let endless = CommandRequest::new(["sleep", "30"]).with_timeout(Duration::from_millis(300));
         assert!(matches!(
             transport.stream(&endless, &mut |_| ControlFlow::Continue(())),
             Err(RemoteError::Timeout { .. })
         ));
+
         // A command that ignores the end of its input is killed.
         let deaf = transport
             .stream(&CommandRequest::new(["sleep", "30"]), &mut |_| ControlFlow::Break(()));

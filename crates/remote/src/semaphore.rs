@@ -70,6 +70,7 @@ impl Semaphore {
                     .0;
             }
         }
+
         *free -= 1;
         Ok(SemaphorePermit(self))
     }

@@ -227,6 +227,7 @@ impl SshConnector {
                 format!("more than {MAX_JUMP_HOPS} jump hosts in a row: is there a loop?"),
             ));
         }
+
         if let Some(error) = self.recent_refusal(settings) {
             debug!(
                 target: "ssh",
@@ -236,6 +237,7 @@ impl SshConnector {
             );
             return Err(error);
         }
+
         let mut tries = 0;
         loop {
             tries += 1;
@@ -274,6 +276,7 @@ impl SshConnector {
         let node = settings.node.as_str();
         let address = settings.address();
         let started = Instant::now();
+
         // The text of a ProxyCommand may hold a password.
         let jump_host = settings.jump.as_deref();
         let proxy_command = settings.proxy_command.is_some().then_some(true);
@@ -287,6 +290,7 @@ impl SshConnector {
             attempt,
             "connecting"
         );
+
         let result = self.try_open_link(settings, target, hops);
         let elapsed_ms = started.elapsed().as_millis();
         match &result {
@@ -315,6 +319,7 @@ impl SshConnector {
             unreachable_error(settings, format!("libssh2: {}", ssh_error_message(&e)))
         })?;
         known_hosts::prefer_known_key_types(&session, settings)?;
+
         // The jump hosts are connected before a permit is taken here, so that no two threads wait
         // for each other's permits.
         let jump = match jump::last_jump_host(settings, target)? {
@@ -325,21 +330,25 @@ impl SshConnector {
             )?),
             None => None,
         };
+
         let address = format!("{:?} {}", settings.jump, settings.address());
         let mut endpoints = lock_ignoring_poison(&self.endpoints);
         let new = || Arc::new(LoginThrottle::new(options.logins_per_host));
         let throttle = Arc::clone(endpoints.entry(address).or_insert_with(new));
         drop(endpoints);
+
         let Ok(permit) = throttle.permits.acquire(|| Ok::<(), Infallible>(()));
         let _proxy_permit = settings
             .proxy_command
             .as_ref()
             .map(|_| self.proxy_logins.acquire(|| Ok::<(), Infallible>(())));
+
         // The login may have been refused meanwhile. sshd also adds a penalty of one second for
         // each connection that does not log in (`noauth`).
         if let Some(error) = self.recent_refusal(settings) {
             return Err(ConnectFailure::Fatal(error));
         }
+
         let mut proxy = None;
         let socket = match (jump, &settings.proxy_command) {
             (Some(jump), _) => jump::open_tunnel(jump, settings, options.connect_timeout)?,
@@ -354,6 +363,7 @@ impl SshConnector {
                 options.silence_timeout,
             )?),
         };
+
         let outcome =
             self.handshake_and_authenticate(session, Arc::new(socket), settings, &throttle);
         if matches!(outcome, Err(ConnectFailure::Busy(_) | ConnectFailure::Throttled(_))) {
@@ -399,6 +409,7 @@ impl SshConnector {
                 );
                 return ConnectFailure::Throttled(unreachable_error(settings, reason));
             }
+
             if is_disconnected(&e) {
                 let reason =
                     format!("{address} closed the connection at once ({})", ssh_error_message(&e));
@@ -411,6 +422,7 @@ impl SshConnector {
                 );
                 return ConnectFailure::Fatal(settings_error(settings, reason));
             }
+
             let detail = if is_timeout(&e) {
                 "timed out waiting for the ssh banner".to_owned()
             } else {
@@ -419,10 +431,12 @@ impl SshConnector {
             ConnectFailure::Fatal(unreachable_error(settings, format!("{address}: {detail}")))
         })?;
         known_hosts::verify_host_key(&session, settings, options.accept_new_host_keys)?;
+
         // A server that signs with SHA-1 itself accepts no newer signature from an RSA key.
         if session.methods(MethodType::HostKey) == Some("ssh-rsa") {
             let _ = session.method_pref(MethodType::SignAlgo, "ssh-rsa");
         }
+
         let started = Instant::now();
         let lock_parallel_flag = || lock_ignoring_poison(&throttle.allows_parallel_logins);
         let exclusive_guard = {
@@ -432,6 +446,7 @@ impl SshConnector {
         if let Some(error) = self.recent_refusal(settings) {
             return Err(ConnectFailure::Fatal(error));
         }
+
         let outcome = auth::authenticate_session(&session, socket.as_fd(), settings, &self.secrets)
             .map_err(|error| match error {
                 LoginError::Retry(error) => ConnectFailure::Busy(error),
@@ -442,12 +457,14 @@ impl SshConnector {
                     ConnectFailure::Fatal(error)
                 }
             });
+
         let mut is_refused = false;
         if let Err(ConnectFailure::Fatal(error @ RemoteError::Auth { .. })) = &outcome {
             let mut refused = lock_ignoring_poison(&self.refused_logins);
             refused.insert(login_cache_key(settings), (Instant::now(), error.clone()));
             is_refused = true;
         }
+
         *exclusive_guard.unwrap_or_else(lock_parallel_flag) = !is_refused;
         outcome?;
         Ok(SshLink::new(&settings.node, session, socket, options))
@@ -472,12 +489,14 @@ impl SshConnector {
             user: settings.user.clone(),
             reason,
         };
+
         if let Some(root) =
             sudo::parse_root_access_probe(&output.stdout_text(), &output.stderr_text())
                 .map_err(denied)?
         {
             return Ok(root);
         }
+
         let mut attempt = |password: &str| -> Result<Option<RootAccess>, RemoteError> {
             let tried = (login_cache_key(settings), password.to_owned());
             if lock_ignoring_poison(&self.wrong_sudo_passwords)
@@ -486,10 +505,12 @@ impl SshConnector {
             {
                 return Ok(None);
             }
+
             let output = transport.run(&sudo::password_check_request(password))?;
             if output.success() {
                 return Ok(Some(RootAccess::SudoWithPassword(password.to_owned())));
             }
+
             let stderr = output.stderr_text();
             if let Some(reason) = sudo::parse_sudo_refusal(&stderr) {
                 return Err(denied(reason));
@@ -499,10 +520,12 @@ impl SshConnector {
             }
             Ok(None)
         };
+
         let mistyped = || denied(SudoFailure::WrongPassword);
         if let Some(password) = &settings.sudo_password {
             return attempt(password)?.ok_or_else(mistyped);
         }
+
         // The sudo password is usually the login password.
         if let Some(password) = &settings.password
             && let Some(root) = attempt(password)?

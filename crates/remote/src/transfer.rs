@@ -60,6 +60,7 @@ pub fn download_file(
             path,
             &count,
         ];
+
         let output = require_success(
             transport.run(&CommandRequest::new(argv).with_timeout(SEGMENT_TIMEOUT)),
         )?;
@@ -72,6 +73,7 @@ pub fn download_file(
                 stderr,
             });
         }
+
         sink(&output.stdout).map_err(TransferError::Cancelled)?;
         offset += output.stdout.len() as u64;
     }
@@ -97,10 +99,12 @@ pub fn upload_file(
         let mut segment = Vec::new();
         source.take(SEGMENT_SIZE as u64).read_to_end(&mut segment)?;
         let length = segment.len() as u64;
+
         // An empty source must still create the file.
         if length == 0 && offset > 0 {
             return Ok(());
         }
+
         let request = CommandRequest {
             stdin: segment,
             ..CommandRequest::new([
@@ -113,10 +117,12 @@ pub fn upload_file(
             ])
             .with_timeout(SEGMENT_TIMEOUT)
         };
+
         require_success(transport.run(&request))?;
         if length == 0 {
             return Ok(());
         }
+
         offset += length;
         on_progress(length).map_err(TransferError::Cancelled)?;
     }
@@ -159,12 +165,14 @@ mod tests {
             .unwrap();
             assert!(back == content && reported == size as u64, "{size}");
         }
+
         let short = download_file(&mut node, &path, (SEGMENT_SIZE + 2) as u64, &mut |_| Ok(()))
             .unwrap_err();
         assert_eq!(short.to_string(), format!("{path} ended at 8388609 of 8388610 bytes"));
         let stopped = download_file(&mut node, &path, 9, &mut |_| Err("stop".into()));
         assert!(matches!(stopped, Err(TransferError::Cancelled(reason)) if reason == "stop"));
         assert!(upload_file(&mut node, &mut &b"x"[..], "/no/such/dir/x", &mut |_| Ok(())).is_err());
+
         // Another process writes to the file during the upload.
         let content = vec![1; SEGMENT_SIZE + 1];
         let meddle = |_| std::fs::write(&path, "x").map_err(|e| e.to_string());

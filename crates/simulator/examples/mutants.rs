@@ -32,6 +32,7 @@ fn main() -> ExitCode {
     let count = number("--count").unwrap_or(25);
     let seed = number("--seed").unwrap_or(1);
     let runs = number("--runs").unwrap_or(100_000);
+
     match test_mutants(count, seed, runs, number("--cores")) {
         Ok(noticed) => {
             println!("{noticed} of {count} mistakes were noticed");
@@ -58,6 +59,7 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
     if !built.success() {
         return Err(io::Error::other("the changed core does not compile"));
     }
+
     // A mutation may cause an endless loop, hence the timeout. 0 seconds mean no limit.
     let run_simulator = |mutant: usize, seconds: u64| {
         let mut command = Command::new("timeout");
@@ -67,6 +69,7 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
             .args(cores.iter().flat_map(|cores| ["--cores".to_owned(), cores.to_string()]))
             .output()
     };
+
     // The unmutated core must pass, or every mutation would count as noticed.
     let started = Instant::now();
     if !run_simulator(0, 0)?.status.success() {
@@ -74,6 +77,7 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
             "something goes wrong without a mistake, too: see `make simulate`",
         ));
     }
+
     let limit = 10 * (started.elapsed().as_secs() + 1);
     // The indices are shuffled instead of the mutations, so that they keep their numbers in the
     // copy.
@@ -137,6 +141,7 @@ fn create_mutated_workspace(root: &Path, copy_dir: &Path) -> io::Result<Vec<Cond
             text.push_str(&instrument_line(line, &format!("{name}:{}", number + 1), &mut mutants));
             text.push('\n');
         }
+
         if name == "lib.rs" {
             text.push_str(
                 "pub static MUTANT: core::sync::atomic::AtomicUsize = \
@@ -175,6 +180,7 @@ fn instrument_line(line: &str, location: &str, mutants: &mut Vec<ConditionMutati
         });
         let _ = write!(match_arms, "{} => ({replacement}), ", mutants.len());
     }
+
     format!(
         "{}(match crate::mutant() {{ {match_arms}_ => ({original}) }}){}",
         &line[..from],
@@ -195,6 +201,7 @@ fn find_condition(line: &str) -> Option<(usize, usize)> {
     {
         return None;
     }
+
     let if_self_contained = |from: usize, to: usize| {
         let text = line.get(from..to)?;
         let opened = text.chars().filter(|character| *character == '(').count();
@@ -210,6 +217,7 @@ fn find_condition(line: &str) -> Option<(usize, usize)> {
         let end = |token: &str| line.get(at..)?.rfind(token).map(|to| at + to);
         return if_self_contained(at, end(" =>").or_else(|| end(" {"))?);
     }
+
     let compares =
         [" && ", " || ", " == ", " != ", " >= ", " < "].iter().any(|token| line.contains(token));
     if code.starts_with("let ") && compares && line.ends_with(';') {

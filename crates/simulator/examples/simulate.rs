@@ -35,6 +35,7 @@ fn main() -> ExitCode {
     } else {
         Simulation::new
     };
+
     match (number("--seed"), number("--runs")) {
         (Some(seed), _) => run_one_seed(create(seed)),
         (None, Some(runs)) => run_many_seeds(
@@ -69,6 +70,7 @@ fn run_one_seed(mut simulation: Simulation) -> ExitCode {
             .unwrap_or_default();
         println!("{}: {}{suffix}", describe_violation_kind(violation.kind), violation.message);
     }
+
     if simulation.outcome.violations.is_empty() {
         println!("nothing went wrong");
         ExitCode::SUCCESS

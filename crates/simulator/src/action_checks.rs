@@ -146,11 +146,13 @@ impl Simulation {
                 &format!("{}: {description}", MACHINE_NAMES[node]),
             );
         }
+
         self.check_action_rate(node, action);
         let is_operator_decision = matches!(call.event, CoreEvent::Operator(_));
         if *action == CoreAction::RunStep(FailoverStep::FullResync) && !is_operator_decision {
             self.check_overwritten_records(node);
         }
+
         let now = self.uptime(node);
         let history = &mut self.nodes[node].history;
         match *action {
@@ -411,6 +413,7 @@ impl Simulation {
             }
             _ => false,
         };
+
         let stuck = matches!(
             event,
             CoreEvent::StepFinished {
@@ -464,6 +467,7 @@ impl Simulation {
                 "is stopped on purpose, and can be elected",
             ),
         ];
+
         let history = &mut self.nodes[node].history;
         if is_observation {
             history.was_in_sync = observed.is_in_sync();
@@ -475,6 +479,7 @@ impl Simulation {
                     .then_some(false),
             };
         }
+
         if answers_fence {
             history.pending_fence = None;
         }

@@ -137,6 +137,7 @@ impl Simulation {
             self.kill_agent(node);
             self.schedule_on_master(node, 1_000, MasterEvent::AgentStarts);
         }
+
         let master = &mut self.nodes[node];
         if master.is_agent_working() || now < master.core.runtime.hold_until {
             master.lease_renewed_at = now;
@@ -241,6 +242,7 @@ impl Simulation {
         if master.disk_hangs {
             return;
         }
+
         let is_readable = !master.drbd_up || master.disk != DrbdDiskState::Diskless;
         let mut position = if self.is_legacy_master[node] {
             DiskPosition::default()
@@ -251,6 +253,7 @@ impl Simulation {
             // A running resync has mixed old and new blocks of the journal.
             position.offset /= 2;
         }
+
         // While DRBD is up, the agent waits a second for the writes that are in flight.
         let delay = self.random_duration(probabilities::STEP_TIME)
             + if self.nodes[node].drbd_up { 1_000 } else { 0 };
@@ -274,6 +277,7 @@ impl Simulation {
         let query = self.serial;
         self.nodes[node].pending_peer_query = Some(query);
         self.schedule_on_master(node, timeout, MasterEvent::PeerAnswers(query, None));
+
         let delay = 5 * self.random_latency();
         if !self.has_legacy_master()
             && self.can_reach(node, 1 - node)
@@ -301,6 +305,7 @@ impl Simulation {
         if !master.is_agent_working() {
             return;
         }
+
         let known_report = master.system_disk.peer_report;
         master.system_disk.peer_report = known_report.merged_with(report);
         let serving_checkpoint = master
@@ -323,6 +328,7 @@ impl Simulation {
             has_last_journal_record,
             has_newest_data_on_failed_disk: master.core.is_newest_data_on_failed_disk(),
         };
+
         if self.can_reach(node, 1 - node) {
             let latency = self.random_latency();
             self.schedule_on_master(

@@ -87,6 +87,7 @@ impl Simulation {
         let is_reply =
             matches!(call.event, CoreEvent::PeerReplied(_) | CoreEvent::WitnessReplied { .. });
         let learns_of_system_rollback = is_reply && after.data_uncertain && !before.data_uncertain;
+
         // A disk that has nothing beyond a checkpoint of both masters cannot be told from one that
         // was rolled back with the system disk.
         let is_at_checkpoint = master.knowledge.lost_system_state
@@ -100,6 +101,7 @@ impl Simulation {
             && peer_reply.map(|reply| reply.replicated_position).is_some_and(|both| {
                 both.file_system == disk.file_system && both.offset > disk.offset
             });
+
         let lacks_proof_of_age = peer_reply.is_some_and(|reply| {
             let source = reply.serving_checkpoint.unwrap_or_default();
             let was_replicated = source.position.file_system == disk.file_system
@@ -176,12 +178,14 @@ impl Simulation {
                 "trusts a disk that has nothing beyond the checkpoint that it had forgotten",
             ),
         ];
+
         self.record_first_broken_rule(node, &rules);
         let master = &mut self.nodes[node];
         if is_new_checkpoint {
             master.checkpoints.last_made =
                 Some((master.agent_start_number, master.core.persistent.checkpoint.sequence));
         }
+
         master.checkpoints.is_checkpoint_known &= !is_new_checkpoint;
         master.checkpoints.has_reported_system_rollback |= reports(StatusEvent::SystemRolledBack);
         master.checkpoints.owes_report &= !(asks_peer && call.observed.is_connected());

@@ -71,6 +71,7 @@ impl Simulation {
             if !serves || master.disk_hangs || !master.writable || master.pending_write.is_some() {
                 continue;
             }
+
             self.client.last_record += 1;
             let record = self.client.last_record;
             let master = &mut self.nodes[node];
@@ -78,6 +79,7 @@ impl Simulation {
             if written_locally {
                 master.backing_disk.records.insert(record);
             }
+
             master.pending_write =
                 Some(PendingWrite { record, written_locally, acknowledged_by_peer: false });
             let session = master.session;
@@ -90,6 +92,7 @@ impl Simulation {
             }
             self.try_complete_write(node);
         }
+
         let calm = self.active_faults == 0 && self.now > self.last_fault_change_at + 20_000;
         let pause = if calm { self.random.range(300, 1_500) } else { self.random.range(100, 300) };
         self.schedule_at(self.now + pause, SimulationEvent::ClientWrites);
@@ -106,6 +109,7 @@ impl Simulation {
                 SimulationEvent::ReplicatedWriteArrives { from, session, record },
             );
         }
+
         let peer = &mut self.nodes[1 - from];
         if peer.session == session {
             if peer.disk == DrbdDiskState::UpToDate {
@@ -149,6 +153,7 @@ impl Simulation {
                 master.pending_write = None;
             }
         }
+
         let Some(write) = &mut master.pending_write else { return };
         if master.io_frozen || master.disk_hangs || master.role != DrbdRole::Primary {
             return;
@@ -157,10 +162,12 @@ impl Simulation {
             master.backing_disk.records.insert(write.record);
             write.written_locally = true;
         }
+
         let needs_peer = master.session != 0 && master.peer_disk != DrbdDiskState::Diskless;
         if needs_peer && !write.acknowledged_by_peer {
             return;
         }
+
         let record = write.record;
         master.pending_write = None;
         master.run.records.push(record);

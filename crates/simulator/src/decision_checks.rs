@@ -102,10 +102,12 @@ impl Simulation {
                 &format!("{} has no cause for {description}", MACHINE_NAMES[node]),
             );
         }
+
         // The shell scripts have no markers.
         if !(self.is_legacy_shell && self.is_legacy_master[node]) {
             self.check_markers(node, call, actions);
         }
+
         self.check_due_decisions(node, call, actions);
         let now = self.uptime(node);
         let mut is_for_fence = self.nodes[node].history.pending_fence.is_some()
@@ -364,12 +366,14 @@ impl Simulation {
                     matches!(action, CoreAction::Report(StatusEvent::CommandRefused(_)))
                 })
         };
+
         let answers_fence =
             actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)));
         let raises_fault = actions
             .iter()
             .any(|action| matches!(action, CoreAction::Report(StatusEvent::FaultRaised(_))));
         let granted_claim = master.decisions.last_claim.filter(|_| self.has_granted_claim(node));
+
         // While the first witnesses are being added, their votes do not count for a standby.
         let do_votes_count = observed.is_primary()
             || persistent.held_votes.is_some()
@@ -393,6 +397,7 @@ impl Simulation {
             && observed.is_in_sync()
             && !observed.master_running
             && !is_fence_pending;
+
         let runs_any_step = actions.iter().any(|action| matches!(action, CoreAction::RunStep(_)));
         let rules = [
             (
@@ -458,6 +463,7 @@ impl Simulation {
                 "keeps serving after a stop",
             ),
         ];
+
         self.record_first_broken_rule(node, &rules);
         let master = &mut self.nodes[node];
         master.decisions.last_claim.take_if(|_| has_seized);

@@ -75,6 +75,7 @@ impl Simulation {
         if std::mem::replace(&mut master.drbd_up, true) {
             return;
         }
+
         master.role = DrbdRole::Secondary;
         master.link = DrbdLinkState::Connecting;
         master.peer_disk = if master.backing_disk.peer_outdated {
@@ -105,6 +106,7 @@ impl Simulation {
             self.nodes[node].knowledge.has_missed_replication = true;
             self.send_state_to_peer(node);
         }
+
         self.save_drbd_metadata(node);
         let master = &mut self.nodes[node];
         master.drbd_up = false;
@@ -184,6 +186,7 @@ impl Simulation {
             self.nodes[node].drbd_polling = false;
             return;
         }
+
         let reachable = self.is_replication_link_usable(node);
         let session = self.nodes[node].session;
         let peer_session = self.nodes[peer].session;
@@ -222,6 +225,7 @@ impl Simulation {
         {
             master.peer_disk = DrbdDiskState::Unknown;
         }
+
         log_timeline!(self, MACHINE_NAMES[node], "DRBD: the peer is lost");
         self.notify_core_of_drbd_change(node);
         self.start_drbd_polling();
@@ -259,6 +263,7 @@ impl Simulation {
         if !master.fence_pending {
             return;
         }
+
         master.fence_pending = false;
         let takes_effect = may_continue
             && master.session == 0
@@ -269,6 +274,7 @@ impl Simulation {
             "DRBD asked whether it may go on alone: {}",
             if may_continue { "yes" } else { "no" }
         );
+
         let master = &mut self.nodes[node];
         if master.promoting {
             master.promoting = false;
@@ -318,6 +324,7 @@ impl Simulation {
         } else {
             true
         };
+
         if succeeded {
             if self.observe(node).has_diskless_peer() && self.holds_majority(1 - node) {
                 self.record_limitation(Limitation::PrimaryBesideDisklessHolder, node);

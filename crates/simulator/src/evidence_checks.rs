@@ -82,6 +82,7 @@ impl Simulation {
             }
             _ => return,
         };
+
         knowledge.known_witness_epoch =
             knowledge.known_witness_epoch.max(known_report.witness_epoch);
         if knowledge.lost_disk_state && self.reveals_lost_changes(node, known_report) {
@@ -105,6 +106,7 @@ impl Simulation {
                 &format!("{} writes for a read", MACHINE_NAMES[MASTER_COUNT + number]),
             );
         }
+
         if decision.verdict != WitnessVerdict::Granted {
             return;
         }
@@ -115,6 +117,7 @@ impl Simulation {
                 None => grants.push((request.token, 1 << number)),
             }
         }
+
         let witness = &self.witnesses[number];
         let (revision, learnt_at) = self.nodes[from].knowledge.remembered_revisions[number];
         // The request may have been on its way when the master learnt the revision.
@@ -151,6 +154,7 @@ impl Simulation {
             .map_or(0, |(_, witnesses)| *witnesses);
         let mut lists =
             [master.agent_witness_set.current].into_iter().chain(master.agent_witness_set.previous);
+
         // Without witnesses, only the active master or an operator may decide, and so it is while
         // the first ones are being added.
         let may_decide_alone = master.role == DrbdRole::Primary || master.decisions.has_seized;
@@ -185,6 +189,7 @@ impl Simulation {
         if !lost_disk_state && !lost_system_state {
             return;
         }
+
         let own = MasterReport {
             checkpoint: master.system_disk.state.checkpoint,
             witness_epoch: master.agent_witness_set.epoch,
@@ -196,6 +201,7 @@ impl Simulation {
             has_checkpoint
                 && report.checkpoint.sequence > master.core.persistent.checkpoint.sequence
         };
+
         // Each node that has stored a report about this master, and whether it has been reachable
         // for some time.
         let is_settled = self.is_network_settled();
@@ -207,6 +213,7 @@ impl Simulation {
                 is_settled && is_asked && self.is_witness_reachable(node, number),
             )
         });
+
         let peer_report = self.nodes[1 - node].system_disk.peer_report;
         let recorders: Vec<(MasterReport, bool)> =
             witnesses.chain([(peer_report, self.can_peer_answer(node))]).collect();
@@ -220,6 +227,7 @@ impl Simulation {
             || evidence.any(|(_, is_reachable)| *is_reachable);
         let is_system_rollback_noticed = master.core.persistent.data_uncertain;
         let lacks_changes = lost_disk_state && master.backing_disk.untracked_missing.count() > 0;
+
         if self.is_legacy_master[node] || self.witnesses.iter().any(|witness| witness.is_legacy) {
             self.record_limitation(Limitation::OlderRelease, node);
         } else if is_ignored {

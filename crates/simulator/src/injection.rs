@@ -137,6 +137,7 @@ impl Simulation {
             duration % 1_000
         );
         self.schedule[index].fault = fault.clone();
+
         let active = self.resolve_target(FaultTarget::Active);
         self.may_move =
             self.has_failover_cause && (self.fault_count > 0 || !fault.is_tolerated_alone(active));
@@ -321,10 +322,12 @@ impl Simulation {
                         "a planned move begins without a standby",
                     );
                 }
+
                 self.must_serve_until_commit =
                     is_healthy_pair.then_some((active, self.fault_count));
                 self.must_yield =
                     self.must_serve_until_commit.filter(|_| fault != InjectedFault::Switchover);
+
                 let is_healthy_pair = is_healthy_pair.then_some(self.fault_count);
                 let reports_end = fault == InjectedFault::Switchover;
                 self.schedule_at(
@@ -364,6 +367,7 @@ impl Simulation {
             }
             _ => {}
         }
+
         // Neither a partition nor a missing quorum justifies a move alone, but both together do.
         if !self.can_reach(0, 1) && !self.can_majority_vote() {
             self.has_failover_cause = true;
@@ -681,6 +685,7 @@ impl Simulation {
                 &format!("{} still serves", MACHINE_NAMES[from]),
             );
         }
+
         self.must_serve_until_commit = None;
         if reports_end {
             self.send_operator_command(from, OperatorCommand::EndSwitchover);
@@ -742,6 +747,7 @@ impl Simulation {
         {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
         }
+
         if is_untold {
             self.record_limitation(Limitation::ForcedFailoverUnrecorded, 1 - node);
         }

@@ -99,6 +99,7 @@ impl Simulation {
         if master.vrrp_timer_generation != generation {
             return;
         }
+
         master.vrrp_event_at = None;
         let state = master.vrrp;
         let at = master.vrrp_timer_at;
@@ -111,6 +112,7 @@ impl Simulation {
         if state == VrrpState::Backup {
             self.set_vrrp_state(node, VrrpState::Master, RequestedRole::Master);
         }
+
         self.send_advert(node, self.vrrp_priority(node));
         self.set_vrrp_timer(node, DEFAULT_ADVERT_INTERVAL_MS);
     }

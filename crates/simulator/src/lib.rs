@@ -356,6 +356,7 @@ impl Simulation {
             witness_set,
             ..Simulation::default()
         };
+
         for witness in &mut simulation.witnesses {
             witness.disk.record = Some(WitnessRecord::UNUSED);
         }
@@ -365,6 +366,7 @@ impl Simulation {
         for node in 0..MASTER_COUNT {
             simulation.schedule_at(0, SimulationEvent::PowerOn(node, 0));
         }
+
         simulation.schedule_at(0, SimulationEvent::ClientWrites);
         schedule.into_iter().for_each(|scheduled| simulation.add_fault(scheduled));
         simulation
@@ -386,6 +388,7 @@ impl Simulation {
             }
             count = 0;
         }
+
         for _ in 0..count {
             let (fault, duration) = InjectedFault::random(&mut self.random);
             if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) =
@@ -397,6 +400,7 @@ impl Simulation {
             let pause = self.random.pick_weighted(probabilities::FAULT_GAP_WEIGHTS);
             at += self.random.below(pause);
         }
+
         if !self.random.one_in(probabilities::NO_FINAL_POWER_LOSS_ONE_IN) {
             let at = self.last_fault_ends_at + self.random.range(15_000, 250_000);
             let duration = self.random.range(70_000, 100_000);
@@ -420,9 +424,11 @@ impl Simulation {
                 SimulationEvent::TakeSnapshot(index),
             );
         }
+
         self.schedule_at(scheduled.at, SimulationEvent::FaultBegins(index));
         self.schedule_at(scheduled.at + scheduled.duration, SimulationEvent::FaultEnds(index));
         self.last_fault_ends_at = self.last_fault_ends_at.max(scheduled.at + scheduled.duration);
+
         // A node that has failed often stays unhealthy for minutes, and mfsmaster may have to load
         // twice.
         self.ends_at =
@@ -448,6 +454,7 @@ impl Simulation {
                 return self
                     .record_violation(ViolationKind::ExcessiveActivity, "the run does not end");
             }
+
             self.now = at;
             self.dispatch_event(*event);
             if matches!(*event, SimulationEvent::ClientWrites)
@@ -495,6 +502,7 @@ impl Simulation {
         if is_repeat {
             return;
         }
+
         self.recent_lines.push(((source.to_owned(), text.to_owned()), self.now));
         if let Some(lines) = &mut self.timeline {
             lines.push(format!(

@@ -27,9 +27,11 @@ impl Simulation {
         }
         self.track_replication();
         self.track_unreported_offset(node);
+
         let now = self.uptime(node);
         let is_paused = self.is_paused(node);
         let master = &mut self.nodes[node];
+
         // Time in which the machine was suspended does not count.
         let is_monitored = master.is_agent_working()
             && !is_paused
@@ -103,6 +105,7 @@ impl Simulation {
             && !master.has_unreadable_state()
             && !is_list_known_outdated
             && !failed;
+
         // A disk that does not answer can neither be checked nor attached.
         let down = !master.drbd_up
             && !master.disk_hangs
@@ -131,6 +134,7 @@ impl Simulation {
             && master.disk == DrbdDiskState::UpToDate
             && !rolled_back
             && master.history.unreported_offset.is_some();
+
         let is_checkpoint_overdue = has_unreported_changes
             && self.active_faults == 0
             && (serves || observed.is_in_sync())
@@ -149,6 +153,7 @@ impl Simulation {
         let is_contested = holders().any(|(holder, _)| holder != node)
             && holders().filter(|(holder, _)| *holder == node).count() * 2
                 <= self.current_witnesses().count();
+
         // A master whose settings come from a snapshot cannot release its votes at witnesses that
         // they do not name.
         let releasable = if self.rollback_counts[node] == 0 {
@@ -156,6 +161,7 @@ impl Simulation {
         } else {
             self.count_votes_in(master.agent_witness_set.members(), node)
         };
+
         // Nor can it claim them there. An older release serves with such settings, because it does
         // not detect the rollback.
         let known_witnesses = master.agent_witness_set.members() & self.witness_set.current;

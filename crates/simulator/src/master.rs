@@ -191,10 +191,12 @@ impl Simulation {
             }
             return;
         }
+
         let master = &mut self.nodes[node];
         if master.agent_frozen_since.is_some() {
             return master.frozen_events.extend((event != CoreEvent::Tick).then_some(event));
         }
+
         // DRBD's handler has one request at a time, which an agent that has just started may find
         // twice.
         if event == CoreEvent::FenceRequested
@@ -202,16 +204,19 @@ impl Simulation {
         {
             return;
         }
+
         master.core.state_unreadable = master.has_unreadable_state();
         if self.is_legacy_master[node] {
             legacy::strip_to_legacy_state(&mut master.core, self.is_legacy_shell);
         }
+
         self.note_delivered_event(node, &event);
         let now = self.uptime(node);
         let call = self.record_core_call(node, event);
         let observed = call.observed;
         self.note_decision_input(node, &call);
         self.note_checkpoint_input(node, &call);
+
         let witness_count = self.nodes[node].agent_witness_set.current.count_ones();
         self.nodes[node].rates.note_event(&event, witness_count);
         if matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged)
@@ -221,6 +226,7 @@ impl Simulation {
             let attempts = &mut self.nodes[node].reconnect_attempts;
             *attempts = (observed.link == DrbdLinkState::Connecting).then(|| attempts.unwrap_or(0));
         }
+
         let mut actions = Vec::new();
         self.nodes[node].core.handle_event(now, &observed, event, &mut actions);
         if let Some(token) = self.nodes[node]
@@ -231,6 +237,7 @@ impl Simulation {
         {
             self.check_recorded_votes(node, event, token);
         }
+
         self.check_decisions(node, &call, &actions);
         self.check_checkpoints(node, &call, &actions);
         for action in &actions {
@@ -401,11 +408,13 @@ impl Simulation {
             }
             _ => {}
         }
+
         // The virtual IP is added and removed concurrently with any other step.
         self.nodes[node].step_generation +=
             u32::from(!matches!(step, FailoverStep::AddVip | FailoverStep::RemoveVip));
         let generation = self.nodes[node].step_generation;
         log_timeline!(self, MACHINE_NAMES[node], "{}", describe_step(step));
+
         let duration = match step {
             FailoverStep::StartMaster => {
                 // A new agent waits for the mfsmaster that its predecessor has started.
@@ -429,6 +438,7 @@ impl Simulation {
             }
             _ => self.random_duration(probabilities::STEP_TIME),
         };
+
         self.schedule_on_master(
             node,
             duration,
@@ -449,6 +459,7 @@ impl Simulation {
         if master.step_generation != generation && step != FailoverStep::RemoveVip {
             return;
         }
+
         // Whatever touches the volume waits while DRBD holds back writes or the disk hangs.
         if (master.io_frozen || master.disk_hangs)
             && master.mounted
@@ -467,6 +478,7 @@ impl Simulation {
             }
             return self.send_to_core(node, CoreEvent::StepFinished { step, succeeded: false });
         }
+
         let succeeded = match step {
             FailoverStep::PromoteDrbd => match self.try_promote_drbd(node) {
                 Some(succeeded) => succeeded,
@@ -551,6 +563,7 @@ impl Simulation {
         if master.powered_on || master.boot_count != boot || self.power_cuts[node] > 0 {
             return;
         }
+
         log_timeline!(self, MACHINE_NAMES[node], "boots");
         // The first boot is the installation of the cluster, and takes almost no time.
         let wait = if boot == 0 {
@@ -595,6 +608,7 @@ impl Simulation {
             self.record_disk_failure(node);
             self.record_contact_loss(node);
         }
+
         self.kill_agent(node);
         let master = &mut self.nodes[node];
         master.powered_on = false;
@@ -624,6 +638,7 @@ impl Simulation {
                 self.can_majority_of_list_vote(list)
             }
         });
+
         if self.is_green(node)
             && self.is_green(other)
             && served
@@ -679,6 +694,7 @@ impl Simulation {
             (VrrpState::Backup, RequestedRole::Backup)
         };
         let runtime = &master.core.runtime;
+
         // `mfsctl status` warns of a pause.
         let is_operational = master.powered_on
             && !master.suspended

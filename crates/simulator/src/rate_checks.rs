@@ -53,6 +53,7 @@ impl Simulation {
             rates.minute = (now, 0, 0);
             rates.peer_queries = 0;
         }
+
         let mut too_soon = false;
         match *action {
             CoreAction::QueryWitness { query_id, verb, .. }
@@ -78,6 +79,7 @@ impl Simulation {
             CoreAction::PersistState => rates.minute.2 += 1,
             _ => return,
         }
+
         let (minute_began, queries, writes) = rates.minute;
         let calm = self.active_faults == 0
             && minute_began > rates.last_unhealthy_at.max(self.last_fault_change_at) + 60_000;

@@ -32,6 +32,7 @@ impl Simulation {
                 ResyncDecision::ResyncFrom(usize::from(a.current_uuid == 0), true)
             };
         }
+
         if a.current_uuid == b.current_uuid {
             // A node that missed the end of a resync, or was cut off as Primary, may have written
             // something that only it has.
@@ -47,6 +48,7 @@ impl Simulation {
                 _ => ResyncDecision::NoResync,
             };
         }
+
         if a.current_uuid == b.bitmap_uuid {
             ResyncDecision::ResyncFrom(1, false)
         } else if b.current_uuid == a.bitmap_uuid {
@@ -79,6 +81,7 @@ impl Simulation {
             ),
             by_generation => by_generation,
         };
+
         // A diskless Primary accepts only the data generation that it had.
         let foreign = |n: usize| {
             primary(n)
@@ -106,6 +109,7 @@ impl Simulation {
             }
             _ => [false, false],
         };
+
         if refused != [false, false] {
             let reason = if decision == ResyncDecision::SplitBrain {
                 "split brain"
@@ -121,11 +125,13 @@ impl Simulation {
             }
             return;
         }
+
         if let Some(primary) = (0..2).find(|&n| {
             primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)
         }) {
             self.record_limitation(Limitation::PrimaryBesideDisklessHolder, primary);
         }
+
         let held_back_records = [0, 1]
             .map(|n| self.held_back_record(n).filter(|_| decision == ResyncDecision::NoResync));
         self.serial += 1;
@@ -147,6 +153,7 @@ impl Simulation {
                 master.disk = DrbdDiskState::UpToDate;
             }
         }
+
         if let ResyncDecision::ResyncFrom(source, is_full) = decision {
             self.start_resync(source, session, is_full);
         }
@@ -194,6 +201,7 @@ impl Simulation {
         if from.backing_disk.bitmap_uuid == 0 {
             from.backing_disk.bitmap_uuid = id;
         }
+
         let base = from.backing_disk.bitmap_uuid;
         let history = from.backing_disk.history_uuids.clone();
         from.link = DrbdLinkState::Syncing;
@@ -206,6 +214,7 @@ impl Simulation {
         if is_full {
             target.backing_disk.untracked_missing = RecordSet::default();
         }
+
         let duration = self.random_duration(if is_full {
             probabilities::FULL_RESYNC_TIME
         } else {
@@ -249,12 +258,14 @@ impl Simulation {
         {
             return;
         }
+
         if !self.is_replication_link_usable(source) {
             return self.schedule_at(
                 self.now + 100,
                 SimulationEvent::ResyncTargetDone { source, session },
             );
         }
+
         let from = self.nodes[source].backing_disk.clone();
         let master = &mut self.nodes[target];
         let mut disk = SimulatedDisk {
@@ -267,11 +278,13 @@ impl Simulation {
         if let Some(write) = &master.pending_write {
             disk.records.insert(write.record);
         }
+
         master.backing_disk = disk;
         master.disk = DrbdDiskState::UpToDate;
         master.link = DrbdLinkState::Connected;
         log_timeline!(self, "DRBD", "{} is in sync", MACHINE_NAMES[target]);
         self.notify_core_of_drbd_change(target);
+
         let latency = self.random_latency();
         self.schedule_at(self.now + latency, SimulationEvent::ResyncSourceDone { source, session });
     }
@@ -286,14 +299,17 @@ impl Simulation {
                 SimulationEvent::ResyncSourceDone { source, session },
             );
         }
+
         let master = &mut self.nodes[source];
         master.link = DrbdLinkState::Connected;
         master.backing_disk.history_uuids.push(master.backing_disk.bitmap_uuid);
         master.backing_disk.bitmap_uuid = 0;
+
         // The target's disk has failed since, which is ordered after the end of the resync.
         if self.nodes[1 - source].disk == DrbdDiskState::Diskless {
             self.start_new_data_generation(source);
         }
+
         self.send_state_to_peer(1 - source);
         self.send_state_to_peer(source);
         self.notify_core_of_drbd_change(source);
@@ -310,12 +326,14 @@ impl Simulation {
         self.nodes[node].knowledge.has_missed_replication = true;
         self.notify_core_of_drbd_change(0);
         self.notify_core_of_drbd_change(1);
+
         // A failed disk ends any resync.
         for master in &mut self.nodes {
             if master.link == DrbdLinkState::Syncing {
                 master.link = DrbdLinkState::Connected;
             }
         }
+
         self.send_state_to_peer(node);
         self.try_complete_write(node);
         self.try_complete_write(1 - node);
@@ -332,6 +350,7 @@ impl Simulation {
         {
             return false;
         }
+
         match self.compare_generations() {
             ResyncDecision::NoResync => self.nodes[node].disk = DrbdDiskState::UpToDate,
             ResyncDecision::ResyncFrom(source, is_full) if source == peer => {
@@ -339,6 +358,7 @@ impl Simulation {
             }
             _ => return false,
         }
+
         log_timeline!(self, MACHINE_NAMES[node], "its disk is attached again");
         self.send_state_to_peer(node);
         self.send_state_to_peer(peer);

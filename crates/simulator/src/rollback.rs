@@ -66,6 +66,7 @@ impl Simulation {
                     master.knowledge.forget_revisions();
                     master.system_disk = system_disk;
                 }
+
                 self.nodes[node].knowledge.restored_offset =
                     self.nodes[node].backing_disk.records.last();
                 self.nodes[node].knowledge.has_unrepaired_rollback = true;
@@ -106,6 +107,7 @@ impl Simulation {
         if lost_for_good.count() > 0 {
             self.record_limitation(Limitation::OnlyCopyRolledBack, node);
         }
+
         let master = &mut self.nodes[node];
         let untracked_missing = removed
             .union(&master.backing_disk.untracked_missing)
@@ -127,10 +129,12 @@ impl Simulation {
         {
             return self.replicated_offsets.clear();
         }
+
         self.witnesses.iter_mut().for_each(|witness| witness.forgotten_vote = None);
         if self.active_faults > 0 {
             return self.replicated_offsets.clear();
         }
+
         self.replicated_offsets.push_back((self.now, self.nodes[0].backing_disk.records.last()));
         if let Some(&(at, offset)) = self.replicated_offsets.front()
             && self.now >= at + CHECKPOINT_LIMIT_MS

@@ -276,6 +276,7 @@ impl Simulation {
                 );
             }
         }
+
         if self.client.served_at + 10_000 < self.now {
             self.record_violation(
                 ViolationKind::NobodyServes,

@@ -168,10 +168,12 @@ impl Simulation {
             && master.role != DrbdRole::Primary
             && self.can_reach(node, 1 - node)
             && self.can_reach(1 - node, node);
+
         let Some(mut process) = process else {
             self.nodes[node].warm_process = has_master.then(|| self.start_warm_process(node));
             return;
         };
+
         let is_connected = has_master
             && process.source == peer.run.started_at
             && process.disconnected_at.is_none();
@@ -186,6 +188,7 @@ impl Simulation {
                         < *process.disconnected_at.get_or_insert(now) + MAX_TIME_WITHOUT_MASTER_MS
             }
         };
+
         let last_record = process.records.last().filter(|record| **record != UNWRITTEN_RECORD);
         let has_gap = is_connected
             && last_record.is_some_and(|record| {
@@ -223,6 +226,7 @@ impl Simulation {
         else {
             return self.metadata_load_time;
         };
+
         let volume = self.volume_records(node).to_vec();
         let fault = process.current_fault(self.now);
         let changelog = &volume[..volume
@@ -238,6 +242,7 @@ impl Simulation {
                 .follow_volume(changelog, volume.len() as u64 + 1)
                 .map_or_else(HandoverOutcome::Refused, |()| HandoverOutcome::Promoted),
         };
+
         let name = MACHINE_NAMES[node];
         let is_promoted = outcome == HandoverOutcome::Promoted;
         log_timeline!(self, name, "warm process: {outcome:?}, with the fault {fault:?}");
@@ -248,6 +253,7 @@ impl Simulation {
                 &format!("{name} promotes a warm process that differs from the volume"),
             );
         }
+
         self.record_first_broken_rule(
             node,
             &[(
@@ -255,6 +261,7 @@ impl Simulation {
                 "discards a warm process that matches the volume",
             )],
         );
+
         let (shortest, longest) = probabilities::HANDOVER_TIME;
         self.warm_standby.random.range(shortest, longest)
             + match outcome {

@@ -165,6 +165,7 @@ impl Simulation {
         if !witness.is_powered_on() || !self.can_reach(from, MASTER_COUNT + number) {
             return;
         }
+
         let request = SimulatedWitnessRequest {
             context: request.context.filter(|_| !witness.is_legacy),
             ..request
@@ -175,6 +176,7 @@ impl Simulation {
             token: request.token,
             context: request.context,
         };
+
         let decision = decide_vote(
             witness.disk.record,
             witness.disk.reports[from],
@@ -193,10 +195,12 @@ impl Simulation {
             }
             return;
         }
+
         self.check_witness_decision(from, &request, &decision);
         if !decision.must_write {
             return self.send_witness_reply(from, boot, request, decision);
         }
+
         let is_slow = self.witnesses[number].slowdowns > 0;
         let written_at = self.now
             + self.random_duration(if is_slow {
@@ -207,6 +211,7 @@ impl Simulation {
         if is_slow {
             self.last_disturbed_at = self.last_disturbed_at.max(written_at);
         }
+
         self.witnesses[number].pending_write = Some((decision, written_at));
         self.schedule_at(
             written_at,
@@ -234,6 +239,7 @@ impl Simulation {
         else {
             return;
         };
+
         let record = WitnessRecord {
             revision: if witness.is_legacy { 0 } else { decision.record.revision },
             ..decision.record
@@ -252,6 +258,7 @@ impl Simulation {
                 describe(record)
             );
         }
+
         if record.vote.is_some() && self.observe(from).is_in_sync() {
             let is_running = self.nodes[from].powered_on && !self.nodes[from].suspended;
             self.failure_times.record_late_vote(self.now, from, is_running);
@@ -274,6 +281,7 @@ impl Simulation {
         if let Some(report) = request.context.and_then(|context| context.report) {
             *stored_report = stored_report.merged_with(report);
         }
+
         let own_token = vote.filter(|(holder, _)| *holder == to).map(|(_, token)| token);
         let reply = match (decision.verdict, request.context) {
             (WitnessVerdict::Abstained, None) => return,
@@ -286,6 +294,7 @@ impl Simulation {
                 known_report,
             },
         };
+
         if self.can_reach(MASTER_COUNT + number, to) {
             let latency = self.random_latency();
             let event = CoreEvent::WitnessReplied {

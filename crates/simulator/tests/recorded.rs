@@ -196,6 +196,7 @@ fn read_recorded_outages() -> BTreeMap<String, (f64, f64)> {
             .trim_matches('"')
             .to_owned()
     };
+
     let mut outages = BTreeMap::new();
     for line in text.lines().filter(|line| line.contains("\"wrong\":[]")) {
         let gap: f64 = field(line, "gap").parse().unwrap();
@@ -235,6 +236,7 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
             });
             let mut simulation =
                 Simulation::with_schedule(SeededRng(seed), INITIAL_WITNESSES, Vec::new());
+
             // The lab's metadata are small.
             simulation.metadata_load_time = 1_500;
             schedule.for_each(|scheduled| simulation.add_fault(scheduled));
@@ -242,10 +244,12 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
             if let Some(violation) = simulation.outcome.violations.first() {
                 failures.push(format!("{name}, seed {seed}: {}", violation.message));
             }
+
             moved[usize::from(simulation.client.served_by != simulation.client.initial_master)] +=
                 1;
             gaps.push(simulation.client.longest_outage as f64 / 1000.0);
         }
+
         gaps.sort_by(f64::total_cmp);
         let median = gaps[gaps.len() / 2];
         let (shortest, longest) = recorded.get(name).copied().unwrap_or((0.0, 1000.0));
@@ -254,6 +258,7 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
              to {longest:.1}",
             moved[0], moved[1]
         );
+
         // After a power cut of both masters, the other one may be ready first.
         if (expected_move == Yes && moved[0] > 4) || (expected_move == No && moved[1] > 4) {
             failures.push(format!(
@@ -261,6 +266,7 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
                 moved[0], moved[1]
             ));
         }
+
         // The bounds are wide, because the lab's machines share two cores with each other and with
         // any other load.
         if median < shortest / 2.0 - 2.0 || median > longest + 3.0 {

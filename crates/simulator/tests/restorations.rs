@@ -19,6 +19,7 @@ fn assert_survives(witnesses: WitnessMask, faults: &[TimedFault]) -> Vec<Simulat
         let mut simulation = Simulation::with_schedule(SeededRng(seed), witnesses, Vec::new());
         simulation.metadata_load_time = 1_500;
         simulation.timeline = Some(Vec::new());
+
         // The offset moves the faults through a whole period of the checkpoints.
         let start = WARM_UP_MS + seed * 700;
         for (at, fault, duration) in faults {
@@ -28,6 +29,7 @@ fn assert_survives(witnesses: WitnessMask, faults: &[TimedFault]) -> Vec<Simulat
                 duration: duration * 1_000,
             });
         }
+
         simulation.run();
         let is_clean = simulation.outcome.violations.is_empty() && simulation.excuses.is_empty();
         assert!(is_clean, "seed {seed}:\n{}", simulation.timeline.unwrap().join("\n"));
@@ -134,6 +136,7 @@ fn a_master_with_a_restored_list_of_witnesses_does_not_take_over() {
         ];
         F::LinksCut(pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).collect())
     };
+
     for restored in 0..2 {
         let rollback =
             F::RolledBack(FaultTarget::Master(restored), 90_000, RollbackScope::SystemDisk);

@@ -32,6 +32,7 @@ fn random_schedules_violate_no_invariant() {
         }
         failures
     };
+
     let failures: Vec<String> = thread::scope(|scope| {
         let threads: Vec<_> =
             (0..cores).map(|first_seed| scope.spawn(move || run_share(first_seed))).collect();
@@ -119,6 +120,7 @@ fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
             revision: 1,
             known_report: Default::default(),
         };
+
         core.handle_event(
             600,
             &observed,
@@ -126,6 +128,7 @@ fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
             &mut actions,
         );
     }
+
     assert!(
         actions.contains(&CoreAction::AnswerFence(false)) && core.persistent.held_votes.is_none(),
         "{actions:?}"
@@ -197,6 +200,7 @@ fn a_mixed_cluster_endangers_data_no_more_often_than_the_previous_release() {
         before.contains(&ViolationKind::RecordLost),
         "the previous release does not notice a rollback"
     );
+
     for kind in [
         ViolationKind::TwoWriters,
         ViolationKind::RecordLost,

@@ -34,6 +34,7 @@ pub fn write_discovered_inventory(
         return Err(Error::input(format!("{} already exists and was not changed", path.display()))
             .hint("name another file with --output"));
     }
+
     let machines = examine_machines(context, hosts, |host_arg, ssh, node, transport| {
         let mut machine = survey::unmanaged::survey_unmanaged_machine(node, transport)?;
         host_arg.clone_into(&mut machine.ssh_target);
@@ -47,10 +48,12 @@ pub fn write_discovered_inventory(
         )
     })?;
     unmanaged::assess_unmanaged_cluster(&draft, &machines, &mut remarks);
+
     let text = render::render_inventory(&draft, [&generate_secret(), &generate_secret()]);
     let display_path = path.display().to_string();
     let blockers: Vec<AdoptionRemark> =
         remarks.0.iter().filter(|r| r.severity == RemarkSeverity::Blocker).cloned().collect();
+
     // Parse the draft, so that a value that is not valid in an inventory is reported with its
     // position.
     let loaded = parse_inventory_text(&display_path, &text).map_err(|errors| {
@@ -60,6 +63,7 @@ pub fn write_discovered_inventory(
         }
         inventory_error(&errors).hint("nothing was written: correct these problems on the machines")
     })?;
+
     write_new_inventory(path, &text)?;
     if context.is_json() {
         report::print_json(&report::adopt::adoption_json(&draft, &remarks.0, &display_path));
@@ -69,6 +73,7 @@ pub fn write_discovered_inventory(
         );
         report::print_data(report::adopt::render_remarks(&remarks.0).trim_end());
     }
+
     loaded.warnings.iter().for_each(|warning| report::print_message(&warning.to_string()));
     report::print_message(&format!(
         "\n\

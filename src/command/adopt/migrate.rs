@@ -58,6 +58,7 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     if args.undo {
         return undo::run_adopt_undo(&mut operation, args, remaining, &state);
     }
+
     let mut results = HostResults::new();
     let mut timings = None;
     match remaining {
@@ -96,6 +97,7 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
             timings = switchover_outcome.timings;
         }
     }
+
     let failures = finish::finish_adoption(&mut operation, &mut results)?;
     let record = RunRecord {
         receipt: timings.as_ref(),
@@ -134,6 +136,7 @@ fn prepare_and_switch_over(
     if !refusals.is_empty() {
         return Err(refusal_error(&refusals));
     }
+
     let moves_metadata = master::data_path_if_mount_point(direction.cluster, &state).is_some();
     let job = PlaybookJob::new(
         "adopt",
@@ -149,12 +152,14 @@ fn prepare_and_switch_over(
     if args.dry_run {
         return Ok(None);
     }
+
     operation.confirm(
         args.yes,
         &format!("{} takes over from {}: {forecast}", direction.to.name, direction.from.name),
     )?;
     operation.journal_start()?;
     prepare_masters(operation, job, direction, results)?;
+
     let switchover_outcome = switch_over_when_ready(operation, direction, moves_metadata, results)?;
     run::merge_results(results, switchover_outcome.results.clone());
     if let Err(error) = switchover_outcome.to_result(direction) {
@@ -217,6 +222,7 @@ fn repeat_discovery(operation: &mut Operation, state: &ClusterState) -> Result<V
     let draft = draft_inventory(&machines, &operation.cluster.name, &mut remarks)
         .map_err(Error::refused)?;
     unmanaged::assess_unmanaged_cluster(&draft, &machines, &mut remarks);
+
     let blockers =
         remarks.0.into_iter().filter(|remark| remark.severity == RemarkSeverity::Blocker);
     let to_refusal = |AdoptionRemark { node, observation, advice, .. }| StepRefusal {
@@ -248,6 +254,7 @@ fn print_adoption_plan(
         }
         return;
     }
+
     let text = format!(
         "1. Prepare both masters; clients notice nothing, and everything can be undone. Automatic \
          failover is unavailable for about a minute:\n\n\
@@ -278,6 +285,7 @@ fn prepare_masters(
     if failures.is_empty() && !operation.interrupt.is_requested() {
         return Ok(());
     }
+
     operation.monitor.print_note("not finished; undoing it");
     let undo_results =
         undo::undo_preparation(operation, &initial_plan, direction.from, direction.to);
@@ -287,6 +295,7 @@ fn prepare_masters(
         if undo_failures.is_empty() { RunResult::RolledBack } else { RunResult::Incomplete },
         results,
     );
+
     let reason = if failures.is_empty() {
         "stopped by the operator".to_owned()
     } else {
@@ -300,6 +309,7 @@ fn prepare_masters(
         return Err(Error::new(ErrorKind::Incomplete, message)
             .hint("`mfsctl adopt --undo` retries the rollback"));
     }
+
     Err(Error::new(
         ErrorKind::RolledBack,
         format!("{reason}\nthe old failover setup is restored, and clients noticed nothing"),
@@ -347,6 +357,7 @@ fn wait_for_standby(
         else {
             return Ok(snapshot);
         };
+
         if operation.interrupt.is_requested() || Instant::now() > deadline {
             let kind = if operation.interrupt.is_requested() {
                 ErrorKind::Interrupted
@@ -367,6 +378,7 @@ fn wait_for_standby(
                  setup",
             ));
         }
+
         if reason != last_reason {
             operation.monitor.print_note(&format!("waiting for {}: {reason}", direction.to.name));
             last_reason = reason;
@@ -400,6 +412,7 @@ fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String
         "receipt": receipt,
         "hosts": hosts_json(operation, hosts),
     });
+
     let timings = receipt.map(|receipt| {
         report::switchover::render_switchover_timings(receipt, operation.context.color)
     });
@@ -414,6 +427,7 @@ fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String
         );
         Err(unfinished_error(operation, reason.trim_end()))
     };
+
     RunReport {
         document: Some(document),
         text: timings.into_iter().chain([hosts_table(operation, hosts)]).collect(),

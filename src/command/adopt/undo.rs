@@ -32,6 +32,7 @@ pub fn run_adopt_undo(
         report::print_message("nothing to undo: no adoption was started");
         return Ok(());
     }
+
     let scope = PlanScope::for_stages(&["standby", "serving", "retry"]);
     let plan = plan::build_plan(
         &playbook::load_embedded_playbook("adopt")?,
@@ -45,10 +46,12 @@ pub fn run_adopt_undo(
          serving",
         from.name, to.name, from.name
     );
+
     if args.dry_run {
         report::print_planned_steps(&description);
         return Ok(());
     }
+
     operation.confirm(args.yes, &description)?;
     operation.journal_start()?;
     let results = undo_preparation(operation, &plan, from, to);
@@ -58,6 +61,7 @@ pub fn run_adopt_undo(
         report::print_message("done: the old failover setup is restored");
         return Ok(());
     }
+
     Err(Error::new(ErrorKind::Incomplete, operation.masker.mask(&failures.join("\n")))
         .hint("fix what is shown above, then run this again"))
 }

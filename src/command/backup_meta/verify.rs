@@ -53,17 +53,20 @@ pub fn run_backup_verify(
     check_backup_cluster_name(backup, &manifest, &cluster.name)?;
     let mut operation = Operation::new(context, cluster)?;
     operation.journal_start_best_effort()?;
+
     let outcome = run_test_restore(args, &mut operation, backup, &manifest);
     operation.journal_end_as(
         if outcome.is_ok() { RunResult::Done } else { RunResult::Failed },
         &BTreeMap::new(),
     );
+
     let proof = outcome?;
     if let Err(error) = proof.write(backup) {
         report::print_message(&format!(
             "warning: the result could not be saved beside the backup: {error}"
         ));
     }
+
     let source =
         std::path::absolute(backup).unwrap_or_else(|_| backup.to_owned()).display().to_string();
     let RestoreProof { time, node, version, .. } = proof.clone();
@@ -71,6 +74,7 @@ pub fn run_backup_verify(
         &cluster.name,
         &LastRehearsal { time, node, source, version, took_ms: None },
     );
+
     let verification =
         VerifiedBackup { backup: backup.to_owned(), manifest: &manifest, restored: &proof };
     if context.is_json() {
@@ -155,6 +159,7 @@ fn check_backup_integrity(backup: &Path) -> Result<BackupManifest> {
                 RestoreProof::remove(backup);
             }
         })?;
+
     let manifest = BackupManifest::read(backup).map_err(convert_archive_error)?;
     let contents = archive::read_metadata_directory(backup)
         .map_err(|e| Error::failed(format!("{}: {e}", backup.display())))?;
@@ -205,6 +210,7 @@ fn run_test_restore(
         }
         Ok(())
     };
+
     let restored = restore_in_scratch_directory(
         transport.as_mut(),
         backup,
@@ -238,6 +244,7 @@ fn choose_test_master<'a>(
     if let Some(name) = &args.on {
         return nodes::require_master(cluster, "--on", name);
     }
+
     let masters = cluster.names_with_role(NodeRole::Master);
     let state = operation.observe_hosts(&masters);
     let reachable = cluster
@@ -283,6 +290,7 @@ pub fn restore_in_scratch_directory(
     let total: u64 = contents.files.iter().map(|f| f.size).sum();
     let base = contents.file(&manifest.base).map_or(0, |f| f.size);
     program::ensure_node_program(transport).map_err(|e| attempt_failed(&e))?;
+
     let line = transport
         .start_held_command(&CommandRequest::new([
             "sh",
@@ -292,10 +300,12 @@ pub fn restore_in_scratch_directory(
             SCRATCH_PARENT,
         ]))
         .map_err(|e| attempt_failed(&e))?;
+
     let fields: Vec<&str> = line.split(' ').collect();
     let [scratch, free_bytes, free_memory] = fields[..] else {
         return Err(Error::failed(format!("no scratch directory: {line}")));
     };
+
     let number = |text: &str| text.parse::<u64>().map_err(|e| attempt_failed(&e));
     // The restored metadata is another file about as large as the first, and a little more.
     let needed = total.saturating_add(base.saturating_mul(2)).saturating_add(64 << 20);
@@ -304,12 +314,14 @@ pub fn restore_in_scratch_directory(
             "{SCRATCH_PARENT} has {free_bytes} bytes free, {needed} are needed"
         )));
     }
+
     let needed_memory = estimate_master_memory(base, memory_per_byte);
     if number(free_memory)? < needed_memory {
         return Err(Error::failed(format!(
             "{free_memory} bytes of memory are free, {needed_memory} are needed"
         )));
     }
+
     let mut bytes_sent = 0;
     for file in &contents.files {
         let mut source = File::open(backup.join(&file.name)).map_err(|e| attempt_failed(&e))?;
@@ -324,6 +336,7 @@ pub fn restore_in_scratch_directory(
         )
         .map_err(|e| attempt_failed(&e))?;
     }
+
     // Make sure that the files on the node are the ones that were checked here.
     let checksums = std::fs::read_to_string(backup.join(archive::CHECKSUMS_FILE))
         .map_err(|e| attempt_failed(&e))?;
@@ -345,6 +358,7 @@ pub fn restore_in_scratch_directory(
         ])
         .with_timeout(RESTORE_TIMEOUT)
     };
+
     let checked = transport.run(&check).map_err(|e| attempt_failed(&e))?;
     if !checked.success() {
         return Err(Error::failed(format!(
@@ -352,6 +366,7 @@ pub fn restore_in_scratch_directory(
             checked.stderr_text().trim()
         )));
     }
+
     progress("restoring", 1.0).map_err(Error::failed)?;
     let output = transport
         .run(
@@ -363,6 +378,7 @@ pub fn restore_in_scratch_directory(
             .with_timeout(RESTORE_TIMEOUT),
         )
         .map_err(|e| attempt_failed(&e))?;
+
     // The scratch script also removes the directory when the connection ends, but this frees the
     // space sooner.
     let _ = transport.run(&CommandRequest::new(["rm", "-rf", "--", scratch]));
@@ -403,6 +419,7 @@ mod tests {
              metadata have been cleaned\n"
         );
         assert_eq!(check_restore_output(&good, &sample_manifest()).unwrap(), "3.0.117-1");
+
         let refused = |text: &str, part: &str| {
             let failure = check_restore_output(text, &sample_manifest()).unwrap_err();
             assert!(
@@ -415,6 +432,7 @@ mod tests {
         refused(&good.replace("sealed", "open"), "not complete");
         refused(&good.replace("cb6b", "ca6b"), "restores to version 202, its manifest says 203");
         refused(&good.replace("eb1c", "eb1d"), "its manifest says 6b02c020d883eb1c");
+
         // The last log lines of MooseFS 3.0.97.
         let why = "hole in change files; error applying changelogs; init: metadata manager failed \
                    !!!";
@@ -429,6 +447,7 @@ mod tests {
             .map(|line| format!("mfsmaster-restore[7]: {line}\n{line}\n\n"))
             .collect();
         refused(&format!("rc|1\n@log\n{log}"), &format!("ended with 1: {why}"));
+
         // A restore that was killed or timed out is no evidence against the backup.
         for killed in ["rc|137\n@log\nKilled\n", "rc|143\n@log\n", "rc|124\n@log\n", ""] {
             assert_eq!(

@@ -69,6 +69,7 @@ pub fn run_client_umount(context: &CommandContext, args: &ClientUmountArgs) -> R
         "client umount",
         args.change.dry_run,
     )?;
+
     let mut state = snapshot.state;
     check_mount_paths(&operation, &hosts, &paths, &state)?;
     operation.fleet.observe_mount_holders(&hosts, &mut state);
@@ -82,10 +83,12 @@ pub fn run_client_umount(context: &CommandContext, args: &ClientUmountArgs) -> R
         options,
         state,
     )?;
+
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
     change::ensure_no_refusal(&operation, &job.plan)?;
+
     let has_changes = !job.plan.is_empty();
     let size = change::format_plan_size(&job.plan);
     let busy_mounts = list_mount_holders(&job.plan, &job.state, &paths);
@@ -93,6 +96,7 @@ pub fn run_client_umount(context: &CommandContext, args: &ClientUmountArgs) -> R
     let is_selected =
         |node: &str, path: &str| hosts.contains(node) && (paths.is_empty() || paths.contains(path));
     let succeeded = run::all_succeeded(&results);
+
     // The master drops a session within a second of the unmount. The session of a mount that is
     // still in use stays, and is reported.
     let sessions_closed = |rows: &[clients::ClientMountStatus]| {
@@ -107,11 +111,13 @@ pub fn run_client_umount(context: &CommandContext, args: &ClientUmountArgs) -> R
     for line in busy_mounts {
         report::print_message(&format!("detached, but still in use: {line}"));
     }
+
     let open_sessions: Vec<String> =
         clients::describe_connected_sessions(&rows, is_selected).collect();
     if open_sessions.is_empty() {
         return Ok(());
     }
+
     Err(Error::new(
         ErrorKind::Incomplete,
         format!("unmounted, but the master still sees:\n{}", open_sessions.join("\n")),

@@ -277,6 +277,7 @@ impl SearchIndex {
                 .for_each(|question| question.retain(|word| !word.is_ascii()));
             passage.messages.clear();
         }
+
         let mut passage_counts = HashMap::<&str, f64>::default();
         for passage in &passages {
             let heading_words = passage
@@ -290,6 +291,7 @@ impl SearchIndex {
                 .chain(heading_words)
                 .for_each(|word| *passage_counts.entry(word).or_default() += 1.0);
         }
+
         let count = passages.len() as f64;
         let weak_words: BTreeSet<Stem> = stem_words(WEAK_WORDS).collect();
         let rarity = |(word, passage_counts): (&str, f64)| {
@@ -303,6 +305,7 @@ impl SearchIndex {
                 factor * (1.0 + (count - passage_counts + 0.5) / (passage_counts + 0.5)).ln(),
             )
         };
+
         let rarity = passage_counts
             .into_iter()
             .map(rarity)
@@ -324,6 +327,7 @@ impl SearchIndex {
             .collect();
         let mut text = String::new();
         let mut shown = Vec::new();
+
         for passage in &close_matches {
             if shown.contains(&passage.section) {
                 continue;
@@ -332,6 +336,7 @@ impl SearchIndex {
             if !text.is_empty() && count_words(&text) + count_words(&more) > MAX_EXCERPT_WORDS {
                 break;
             }
+
             shown.push(passage.section);
             text += &more;
             // If the best match is a row that only links to a section, show that section too.
@@ -394,6 +399,7 @@ impl SearchIndex {
         // Each term has the rarity of the typed word, if the manual contains that word.
         let rarities: Vec<f64> = terms.iter().map(|word| self.rarity[&word[0].0]).collect();
         let total_rarity: f64 = rarities.iter().sum();
+
         // A request for a definition favours the glossary.
         let wants_definition = ["what is ", "what are ", "what does ", "explain", "meaning"]
             .iter()
@@ -412,6 +418,7 @@ impl SearchIndex {
                     / (weight + BM25_SATURATION * length_factor);
                 matched_rarity += rarity * weight.min(1.0);
             }
+
             // A passage that contains all words of the query ranks above one that repeats a single
             // word.
             score *= (matched_rarity / total_rarity.max(f64::MIN_POSITIVE)).powi(2);
@@ -421,6 +428,7 @@ impl SearchIndex {
                 "adopt-and-try" => 0.8,
                 _ => 1.0,
             };
+
             // An operator who knows the name of a finding types it exactly as it was printed.
             let factor = if passage.page == "findings" {
                 0.7 * QUESTION_MATCH_BONUS
@@ -434,6 +442,7 @@ impl SearchIndex {
                     .map(|question| self.question_similarity(&terms, &rarities, question))
                     .fold(0.0, f64::max)
                     .powi(2);
+
             // The query may be a pasted message. A longer message is stronger evidence.
             let pasted = passage
                 .messages
@@ -444,6 +453,7 @@ impl SearchIndex {
                     QUESTION_MATCH_BONUS + 10.0 * message.join(" ").split(' ').count() as f64
                 })
                 .fold(0.0, f64::max);
+
             let shown =
                 passage.standalone.as_ref().map_or(passage.section, |(_, row)| row.as_str());
             score *= if score > 0.0 && DESTRUCTIVE_COMMANDS.iter().any(|risk| shown.contains(risk))
@@ -458,6 +468,7 @@ impl SearchIndex {
                 score
             }
         };
+
         let mut ranked: Vec<(f64, &ManualPassage)> = self
             .passages
             .iter()
@@ -481,10 +492,12 @@ impl SearchIndex {
             };
             terms.iter().zip(rarities).filter_map(term_overlap).fold(0.0, f64::max)
         };
+
         let total_overlap: f64 = question.iter().map(overlap).sum();
         if total_overlap == 0.0 {
             return 0.0;
         }
+
         let norm_squared = rarities.iter().sum::<f64>() * question.iter().map(rarity).sum::<f64>();
         total_overlap / norm_squared.sqrt()
     }
@@ -502,11 +515,13 @@ impl SearchIndex {
         let typed: Vec<Stem> =
             stem_words(&phrase.split(' ').filter(is_known).collect::<Vec<_>>().join(" ")).collect();
         let mut significant: Vec<&Stem> = typed.iter().filter(|word| !is_stop_word(word)).collect();
+
         if significant.is_empty() {
             significant = typed.iter().collect();
         }
         let mut seen = BTreeSet::new();
         significant.retain(|word| seen.insert(*word));
+
         let expand = |word: &Stem| {
             let synonyms = SYNONYMS
                 .get(word)
@@ -566,6 +581,7 @@ impl ManualPassage {
         else {
             return self.section.to_owned();
         };
+
         let same_section = close_matches
             .iter()
             .filter(|passage| passage.section == self.section)
@@ -630,6 +646,7 @@ fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> 
     let title = text.lines().next().unwrap_or_default().trim_start_matches("# ");
     let is_indexed =
         |word: &Stem| word != NEGATION_WORD && !(page.ends_with("-zh") && word.is_ascii());
+
     // Returns the number of significant words in `text`.
     let add_weights = |weights: &mut WordWeights, text: &str, weight: f64| {
         let words: Vec<Stem> = significant_stems(text).collect();
@@ -641,6 +658,7 @@ fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> 
             .for_each(|word| *weights.entry(word).or_default() += weight);
         count
     };
+
     let mut passages = Vec::new();
     for section in split_into_sections(text) {
         let (first, body) = section.split_once('\n').unwrap_or((section, ""));
@@ -656,6 +674,7 @@ fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> 
         {
             add_weights(&mut headings, text, weight);
         }
+
         let section_words = Arc::new(SectionWords {
             headings,
             body: significant_stems(body).filter(is_indexed).collect(),
@@ -676,21 +695,25 @@ fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> 
             passage.add_questions(alternatives);
             passage
         };
+
         let blocks = body
             .split("\n\n")
             .map(|block| block.trim_matches('\n'))
             .filter(|block| !block.trim().is_empty() && !block.starts_with("<!--"));
+
         // This passage represents the section as a whole.
         let mut section_passage = passage("", None);
         if page != "inventory-keys" {
             section_passage.add_questions(&heading.replace(',', " "));
         }
+
         section_passage.add_questions(also);
         section_passage.messages = if page == "findings" && first.starts_with("### ") {
             vec![vec![heading.to_owned()]]
         } else {
             extract_message_patterns(heading)
         };
+
         // Some questions consist only of weak words, so longer wordings are also matched as
         // phrases.
         section_passage.messages.extend(
@@ -699,6 +722,7 @@ fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> 
                 .filter(|wording| wording.split(' ').count() > 3)
                 .map(|wording| vec![wording.to_lowercase()]),
         );
+
         // On the page of commands, the first line is the summary of what the command does.
         section_passage.add_questions(
             body.trim_start().lines().next().filter(|_| page == "commands").unwrap_or_default(),
@@ -761,6 +785,7 @@ fn extract_message_patterns(cell: &str) -> Vec<Vec<String>> {
             .filter(|piece| !piece.is_empty())
             .collect::<Vec<_>>()
     };
+
     cell.split('`')
         .skip(1)
         .step_by(2)
@@ -788,6 +813,7 @@ fn replace_phrases<'a>(mut words: &[&'a str]) -> Vec<&'a str> {
         }
         phrases
     });
+
     let mut replaced = Vec::with_capacity(words.len());
     while let Some(first) = words.first() {
         if let Some((phrase, replacement)) = BY_FIRST_WORD
@@ -814,6 +840,7 @@ fn stem_words(text: &str) -> impl Iterator<Item = Stem> {
     words.extend(
         text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty()),
     );
+
     let mut stems = Vec::with_capacity(words.len());
     for word in replace_phrases(&words) {
         if word.is_ascii() || word.chars().count() < 2 {
@@ -836,6 +863,7 @@ fn stem_word(word: &str) -> Stem {
     if is_stop_word(word) {
         return word.into();
     }
+
     // node1, drbd0
     let word = Some(word.trim_end_matches(|character: char| character.is_ascii_digit()))
         .filter(|name| name.len() > 2)
@@ -844,11 +872,13 @@ fn stem_word(word: &str) -> Stem {
         .into_iter()
         .find(|end| word.len() > end.len() + 2 && word.ends_with(end) && !word.ends_with("ss"));
     let stem = word.strip_suffix(ending.unwrap_or_default()).unwrap_or(word);
+
     // stopped, stopping
     let doubled = matches!(ending, Some("ing" | "ed"))
         && stem.len() > 3
         && stem.as_bytes().windows(2).last().is_some_and(|two| two[0] == two[1] && two[0] != b'l');
     let stem = stem.get(..stem.len() - usize::from(doubled)).unwrap_or(stem);
+
     // copies, copy
     stem.strip_suffix('i').map_or_else(|| stem.into(), |stem| Stem::from(stem) + "y")
 }

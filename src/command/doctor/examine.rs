@@ -52,6 +52,7 @@ pub fn examine_cluster(
             .slot(&view.name)
             .abandon(view.unreachable_reason.as_deref().unwrap_or("it did not answer"));
     }
+
     let mut attempts = ports::required_port_probes(cluster, &report);
     let targets = ports::probe_targets_by_node(&attempts);
     let reachable: BTreeSet<String> =
@@ -64,6 +65,7 @@ pub fn examine_cluster(
             targets.get(&node.name).map_or(&[][..], Vec::as_slice),
         ))
     });
+
     let layers = ha_agent::query_ha_reports_rechecking_quorum(cluster, fleet);
     let mut examined = BTreeMap::new();
     let mut reached = BTreeMap::new();
@@ -78,6 +80,7 @@ pub fn examine_cluster(
         });
         examined.insert(name, checkup);
     }
+
     ports::record_probe_results(&mut attempts, &reached);
     let drift = compute_drift(cluster, &state)?;
     let memory_growth =

@@ -25,6 +25,7 @@ pub fn explain_name(context: &CommandContext, name: &str) -> Result<()> {
         }
         (None, None) => return Err(unknown_name_error(name)),
     };
+
     if context.is_json() {
         report::print_json(&document);
     } else {
@@ -52,6 +53,7 @@ fn find_other_meanings(name: &str) -> Result<Vec<(&'static str, String)>> {
             playbooks_by_title.entry(stage.title).or_default().push(playbook_name);
         }
     }
+
     let check = CheckName::ALL
         .iter()
         .find(|check| check.as_str() == name)

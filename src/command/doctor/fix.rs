@@ -30,6 +30,7 @@ pub fn run_doctor_fix(
         RunOptions::default(),
         state,
     )?;
+
     if args.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
@@ -41,6 +42,7 @@ pub fn run_doctor_fix(
         results = change::confirm_and_apply(&mut operation, job, false, args.yes, &size)?;
         operation.journal_end(&results);
     }
+
     if operation.interrupt.is_requested() {
         return Err(interrupted_error());
     }
@@ -51,6 +53,7 @@ pub fn run_doctor_fix(
     for (node, action) in &fixed {
         report::print_message(&operation.masker.mask(&format!("{node}: done: {action}")));
     }
+
     let diagnosis = diagnose_and_print(context, cluster, &mut operation.fleet, &fixed);
     failed_repairs_error(&results, &operation).map_or(diagnosis, Err)
 }

@@ -31,6 +31,7 @@ pub fn run_doctor_slow(context: &CommandContext, cluster: &Cluster) -> Result<()
             table::terminal_width(),
         ));
     }
+
     match causes.first() {
         Some(first) if !is_healthy(&causes) => {
             Err(Error::failed(format!("{name}: {}: {}", first.subject, first.message)))

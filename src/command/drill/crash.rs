@@ -49,10 +49,12 @@ pub fn crash_active_master(
             output.stderr_text().trim()
         )));
     }
+
     operation.fleet.slot(node).close();
     operation
         .monitor
         .print_note(&format!("{node} is being reset; waiting for {}", direction.to.name));
+
     let ((end, reason, checks), gap) = with_gap_measurement(operation, before, |operation| {
         wait_for_failover(operation, direction, before)
     });
@@ -65,6 +67,7 @@ pub fn crash_active_master(
             &before.report,
         )
     });
+
     let host_result = HostResult::done(vec![(
         "drill".to_owned(),
         "restart at once, as after a power cut".to_owned(),

@@ -17,6 +17,7 @@ pub fn run_drill_in_lab(context: &CommandContext, args: &DrillArgs) -> Result<()
     let name = format!("drill-{}", std::process::id());
     let argv = command_under_test(args);
     let inventory = context.inventory_argument();
+
     // Without an inventory, `lab up` would boot the reference cluster, and a test there would prove
     // nothing about the intended cluster.
     if inventory.as_path() == Path::new(DEFAULT_INVENTORY) && !inventory.exists() {
@@ -25,6 +26,7 @@ pub fn run_drill_in_lab(context: &CommandContext, args: &DrillArgs) -> Result<()
         ))
         .hint("name the inventory with -i FILE"));
     }
+
     if args.change.dry_run {
         let steps = &format!(
             "this would create a twin of {} on this machine, provision it, run `mfsctl {}` there, \
@@ -36,6 +38,7 @@ pub fn run_drill_in_lab(context: &CommandContext, args: &DrillArgs) -> Result<()
         report::record_planned_steps(steps);
         return Ok(());
     }
+
     // Ctrl-C reaches the running child process. This process survives it, so that the twin is still
     // removed.
     let interrupt = InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
@@ -51,6 +54,7 @@ pub fn run_drill_in_lab(context: &CommandContext, args: &DrillArgs) -> Result<()
         Ok(()) => run_child_mfsctl(context, &twin, &argv, true),
         Err(error) => Err(error),
     };
+
     let teardown = run_child_mfsctl(context, &twin, &["lab", "--name", &name, "down"], false);
     outcome.and(
         teardown.map_err(|error| {
@@ -95,11 +99,13 @@ fn run_child_mfsctl(
     if !is_under_test {
         command.stdout(Stdio::from(std::io::stderr()));
     }
+
     let command_line = format!("mfsctl {}", argv.join(" "));
     let status = command.status().map_err(|e| Error::failed(format!("{command_line}: {e}")))?;
     if status.success() {
         return Ok(());
     }
+
     Err(Error::new(
         ErrorKind::from_exit_code(status.code()),
         format!("on the twin `{command_line}` ended with {status}"),

@@ -103,6 +103,7 @@ pub fn write_and_verify_records(
         stats.note = Some("no connection".to_owned());
         return stats;
     };
+
     while !stop.load(Ordering::Relaxed) && stats.note.is_none() {
         let began = Instant::now();
         let records_before = stats.records;
@@ -118,6 +119,7 @@ pub fn write_and_verify_records(
         }
         let _ = batches.send(FinishedBatch { began, records: stats.records - records_before });
     }
+
     drop(batches);
     let request = |script: &str| {
         CommandRequest::new(["sh", "-c", script, "mfsctl-drill", &directory])
@@ -139,6 +141,7 @@ pub fn write_and_verify_records(
             Err(error) => stats.read_back_error = Some(error.to_string()),
         }
     }
+
     if stats.read_back_error.is_none() {
         // The next drill removes what is left.
         let _ = transport.run(&request(CLEAN_UP));
@@ -164,6 +167,7 @@ fn tally_batch(
             fields.next()? == "1",
         ))
     };
+
     let mut highest = last_number;
     for (took_ms, number, written) in output.lines().filter_map(parse_line) {
         highest = highest.max(number);
@@ -225,6 +229,7 @@ mod tests {
                 .unwrap();
             String::from_utf8(output.stdout).unwrap()
         };
+
         let mut stats = ClientWriteStats::default();
         let mut acknowledged = BTreeSet::new();
         let last = tally_batch(&sh(WRITE_SCRIPT, &["0", "1"]), 0, &mut stats, &mut acknowledged);
@@ -234,10 +239,12 @@ mod tests {
             &mut stats,
             &mut acknowledged,
         );
+
         assert!(last >= 2 && stats.failed == 0 && stats.records == last, "{stats:?}");
         let there: Vec<u64> =
             sh(READ_BACK_SCRIPT, &[]).lines().map(|l| l.parse().unwrap()).collect();
         assert_eq!(there, acknowledged.into_iter().collect::<Vec<_>>());
+
         sh(CLEAN_UP, &[]);
         assert!(!dir.path().join("x").exists());
     }
@@ -275,6 +282,7 @@ mod tests {
         for reply in read_replies.into_iter().rev() {
             host.on_times(1, |request| request.argv[2] == READ_BACK_SCRIPT, reply);
         }
+
         let place =
             WriterMount { node: cluster.node("node6").unwrap(), mount: "/mnt/mfs".to_owned() };
         let (sender, batches) = std::sync::mpsc::channel();

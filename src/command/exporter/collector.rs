@@ -170,6 +170,7 @@ fn run_collection_loop(
         );
         let text = metrics::render_metrics(&report, &health::evaluate_health(&report));
         collections += 1;
+
         let snapshot = MetricsSnapshot {
             text,
             finished_at: DualTimestamp::now(),
@@ -226,6 +227,7 @@ mod tests {
                 reason: "down".into(),
             }));
         }
+
         (
             MetricsCollector::start(
                 reference_cluster(),
@@ -297,12 +299,14 @@ mod tests {
         wait_until("no snapshot", || collector.render_metrics().contains("mfs_node_reachable"));
         stop.request();
         wait_until("it goes on", || collector.has_stopped());
+
         let age = |collector: &MetricsCollector| {
             metric_value(collector, "mfs_exporter_snapshot_age_seconds{")
         };
         let first = age(&collector);
         thread::sleep(Duration::from_millis(50));
         assert!(age(&collector) >= first + 0.05, "the age is of the scrape, not of the gathering");
+
         let old = MetricsCollector { interval: Duration::ZERO, ..collector };
         let ended =
             |end: DualTimestamp| old.latest.lock().unwrap().as_mut().unwrap().finished_at = end;
@@ -312,6 +316,7 @@ mod tests {
                 .unwrap(),
             unix_time: observe::unix_time_now(),
         });
+
         let health = old.handle_get("/healthz").unwrap();
         assert!(
             health.status == 503 && health.body.contains("125 s old"),
@@ -323,12 +328,14 @@ mod tests {
             old.render_metrics().contains("mfs_node_reachable"),
             "what is old is served, and says so"
         );
+
         // The machine slept for a night.
         ended(DualTimestamp {
             monotonic: Instant::now(),
             unix_time: observe::unix_time_now() - 28_800.0,
         });
         assert!(age(&old) >= 28_799.0 && old.handle_get("/healthz").unwrap().status == 503);
+
         *old.latest.lock().unwrap() = None;
         assert_eq!(
             old.handle_get("/healthz").unwrap().body,

@@ -62,6 +62,7 @@ impl HttpResponse {
             431 => "Request Header Fields Too Large",
             _ => "Service Unavailable",
         };
+
         let allow_header = if self.status == 405 { "Allow: GET, HEAD\r\n" } else { "" };
         format!(
             "HTTP/1.1 {} {reason}\r\n\
@@ -98,6 +99,7 @@ pub fn serve_http(
                 thread::sleep(POLL_INTERVAL);
                 continue;
             };
+
             awaited.retain(|open| open.strong_count() > 0);
             if awaited.len() == MAX_AWAITED_REQUESTS
                 && let Some(oldest) = awaited.pop_front().and_then(|oldest| oldest.upgrade())
@@ -105,6 +107,7 @@ pub fn serve_http(
                 // A request that has already arrived is still read and answered.
                 let _ = oldest.shutdown(Shutdown::Read);
             }
+
             let stream = Arc::new(stream);
             awaited.push_back(Arc::downgrade(&stream));
             let Ok(permit) =
@@ -112,6 +115,7 @@ pub fn serve_http(
             else {
                 break;
             };
+
             scope.spawn(move || {
                 // A client that disconnects is not an error of the server.
                 let _ = handle_connection(&stream, router);
@@ -133,6 +137,7 @@ fn handle_connection(stream: &TcpStream, router: HttpRouter) -> io::Result<()> {
         Ok(_) => HttpResponse::text(405, "only GET and HEAD\n"),
         Err(status) => HttpResponse::text(*status, "not a valid request\n"),
     };
+
     let body = if request_line.is_ok_and(|(method, _)| method == "HEAD") {
         ""
     } else {
@@ -140,6 +145,7 @@ fn handle_connection(stream: &TcpStream, router: HttpRouter) -> io::Result<()> {
     };
     let text = format!("{}{body}", response.render_head());
     write_before_deadline(stream, text.as_bytes(), Instant::now() + RESPONSE_TIMEOUT)?;
+
     // Closing a socket with unread input resets the connection, and the client could lose the
     // response.
     stream.shutdown(Shutdown::Write)?;
@@ -174,6 +180,7 @@ fn read_request(
             Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
             Err(e) => return Err(e),
         };
+
         bytes.extend_from_slice(buffer.get(..n).unwrap_or_default());
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut parsed = httparse::Request::new(&mut headers);
@@ -299,12 +306,14 @@ mod tests {
             head.contains(&format!("Content-Length: {}", body.len()))
                 && body.starts_with("mfs_x 1\n")
         );
+
         let head_only = server.round_trip("HEAD /metrics HTTP/1.1\r\nHost: x\r\n\r\n");
         assert!(
             head_only.ends_with("\r\n\r\n") && head_only.contains("Content-Length: 180008"),
             "{head_only}"
         );
         assert!(server.get("/healthz").starts_with("HTTP/1.1 503 "));
+
         for path in ["/", "/metrics/", "/../etc/passwd", "/METRICS"] {
             assert!(server.get(path).starts_with("HTTP/1.1 404 "), "{path}");
         }
@@ -328,12 +337,14 @@ mod tests {
             let response = server.round_trip(garbage);
             assert!(response.starts_with("HTTP/1.1 400 "), "{garbage:?}: {response}");
         }
+
         let many = "X: y\r\n".repeat(MAX_HEADERS + 1);
         assert!(
             server
                 .round_trip(&format!("GET / HTTP/1.1\r\n{many}\r\n"))
                 .starts_with("HTTP/1.1 431 ")
         );
+
         let long = format!("GET /{} HTTP/1.1\r\n", "a".repeat(MAX_REQUEST_BYTES));
         assert!(server.round_trip(&long).starts_with("HTTP/1.1 431 "));
         let mut half = server.connect_and_send("GET /metr");
@@ -359,12 +370,14 @@ mod tests {
         assert!(server.get("/metrics").starts_with("HTTP/1.1 200 "));
         assert!(begin.elapsed() < REQUEST_TIMEOUT, "{:?}", begin.elapsed());
         assert!(read_response(&mut silent).starts_with("HTTP/1.1 408 "));
+
         let response = read_response(&mut trickle);
         assert!(
             response.starts_with("HTTP/1.1 408 ") || response.starts_with("HTTP/1.1 400 "),
             "{response}"
         );
         assert!(begin.elapsed() < REQUEST_TIMEOUT * 3, "{:?}", begin.elapsed());
+
         let _ = trickle.shutdown(Shutdown::Write);
         dripper.join().unwrap();
     }

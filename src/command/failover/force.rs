@@ -44,6 +44,7 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     let direction = SwitchoverDirection { cluster: &cluster, from: peer, to: node };
     ensure_not_rolled_back(&snapshot.state, node)?;
     check_peer_is_not_primary(&cluster, peer, &snapshot)?;
+
     let facts = step::facts_of(&snapshot.state, &node.name);
     let drbd = facts.and_then(|f| f.drbd.resource(&cluster));
     if step::is_primary(&cluster, &snapshot.state, &node.name)
@@ -51,6 +52,7 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     {
         return report_already_primary(direction, &snapshot);
     }
+
     let votes = query_witness_votes(&mut operation, node)?;
     let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
     let mut assessment = forced_failover::assess_forced_failover(
@@ -61,15 +63,18 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
         &votes,
     )
     .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
+
     let hold = facts.and_then(|f| f.ha_agent.hold.as_ref());
     assessment.known.extend(hold.map(|hold| {
         format!("{} is {}; the forced failover ends the pause", node.name, hold.describe())
     }));
+
     let plan = plan_forced_failover(&cluster, node, &assessment);
     print_assessment_and_plan(&operation, args, node, peer, &assessment, &plan);
     if args.change.dry_run {
         return Ok(());
     }
+
     confirm_forced_failover(&mut operation, args, node, peer, &assessment)?;
     operation.journal_start()?;
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
@@ -129,6 +134,7 @@ fn choose_target_master<'a>(
         if is_reachable(node) {
             return Ok(node);
         }
+
         let reason = step::survey_failure_reason(state, name);
         if args.to.is_some() {
             return Err(Error::new(ErrorKind::Refused, format!("{name}: {reason}"))
@@ -143,6 +149,7 @@ fn choose_target_master<'a>(
                 .hint(format!("the node that must be dead is {name}")));
         }
     }
+
     let reachable: Vec<&Node> =
         cluster.nodes_with_role(NodeRole::Master).filter(|node| is_reachable(node)).collect();
     match reachable[..] {
@@ -186,6 +193,7 @@ fn choose_among_synced_secondaries<'a>(
                     .all(|role| **role == DrbdResourceRole::Secondary)
         })
     };
+
     let masters = cluster.masters();
     let is_unfit = |node: &&Node| {
         facts(node).is_some_and(|facts| {
@@ -243,6 +251,7 @@ fn plan_forced_failover(
         undo: vec!["forced-takeover".to_owned()],
         ..PlaybookStage::default()
     };
+
     let host = HostStage { id: stage.id.clone(), steps: as_steps(actions), undo: as_steps(undo) };
     let hosts = vec![HostPlan { node: node.name.clone(), unknown: None, stages: vec![host] }];
     ClusterPlan {
@@ -275,6 +284,7 @@ fn print_assessment_and_plan(
         }
         return;
     }
+
     let mut text = format!("{} takes over without {}\n", node.name, peer.name);
     assessment.known.iter().for_each(|line| text.push_str(&format!("  known:      {line}\n")));
     assessment.unknown.iter().for_each(|line| text.push_str(&format!("  unknown:    {line}\n")));
@@ -311,12 +321,14 @@ fn confirm_forced_failover(
              nothing is lost",
         ));
     }
+
     if assessment.force_level == ForceLevel::Claim && !assessment.older_data {
         return operation.confirm(
             args.change.yes,
             &format!("{} takes over from {}. Lost: {}", node.name, peer.name, assessment.loss),
         );
     }
+
     let message = format!(
         "{} must be off and stay off: two masters at once destroy data. May be lost: {}",
         peer.name, assessment.loss
@@ -339,6 +351,7 @@ fn apply_forced_failover(
         operation.monitor.print_note("not finished; rolling back as far as possible");
         undone = all_succeeded(&operation.undo_plan(plan, &results));
     }
+
     // A peer without a connection was unreachable at the start. Every observation would wait just
     // as long for it again.
     let slot = operation.fleet.slot(&peer.name);
@@ -346,6 +359,7 @@ fn apply_forced_failover(
     if is_peer_unreachable {
         slot.abandon("unreachable at the start, and not retried");
     }
+
     let started_at = Instant::now();
     let (outcome, checks) = loop {
         let snapshot = take_snapshot(operation);
@@ -358,6 +372,7 @@ fn apply_forced_failover(
             &checks,
             undone,
         );
+
         // A node that is Primary continues by itself, even if an action appeared to fail.
         if matches!(outcome, SwitchoverStatus::Done | SwitchoverStatus::RolledBack)
             || started_at.elapsed() > VERIFY_TIMEOUT
@@ -366,6 +381,7 @@ fn apply_forced_failover(
         }
         std::thread::sleep(Duration::from_secs(1));
     };
+
     let reason = failure
         .map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason))
         .unwrap_or_default();
@@ -408,6 +424,7 @@ fn apply_forced_failover(
             node.name
         ))),
     };
+
     let result = RunResult::from(outcome);
     finish_run(operation, &RunRecord::new(result, &results), |operation| {
         let document = json!({
@@ -463,6 +480,7 @@ mod tests {
                 dead,
                 use_outdated_data: false,
             };
+
             let facts = |name: &str| {
                 if answering.contains(&name) {
                     Ok(HostFacts::default())
@@ -476,6 +494,7 @@ mod tests {
                 choose_target_master(&cluster, &args, target_from_flags(&cluster, &args)?, &state);
             taken.map(|node| node.name.clone())
         };
+
         let kind = |taken: Result<String>| taken.unwrap_err().kind;
         for (to, dead, answering) in [
             (None, None, &["node1"][..]),
@@ -485,6 +504,7 @@ mod tests {
         ] {
             assert_eq!(taker(to, dead, answering).unwrap(), "node1", "{to:?} {dead:?}");
         }
+
         assert_eq!(kind(taker(None, Some("node2"), &["node2"])), ErrorKind::Input);
         // A script that retries until a master is back must not mistake this for an error in its
         // arguments.

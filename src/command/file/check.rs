@@ -70,6 +70,7 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
                     if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
                 return Ok((damaged, None));
             }
+
             let entries = files::lookup_paths(files, &paths)?;
             let mut damaged = Vec::new();
             let mut sum = CopyHistogram::default();
@@ -88,6 +89,7 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
                     )?;
                     continue;
                 }
+
                 files.walk_tree(entry.inode, &mut |files, batch| {
                     let batch: Vec<_> = batch
                         .into_iter()
@@ -109,11 +111,13 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
                     }
                 })?;
             }
+
             if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
                 missing_in_deleted = files.query_master_report()?.chunks.all.missing;
             }
             Ok((damaged, Some(sum)))
         })?;
+
     damaged.sort();
     print_damaged_files(context, &cluster.name, &damaged, counts.as_ref());
     if unlisted > 0 {
@@ -125,6 +129,7 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
             .hint("`mfsctl file check /` checks every file now, and lists the affected ones")
             .hint(RESTORE_CHUNKSERVERS_HINT));
     }
+
     if damaged.is_empty() {
         if counts.is_none() {
             report::print_message(
@@ -140,6 +145,7 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
         }
         return Ok(());
     }
+
     Err(Error::failed(format!(
         "{} files have missing chunks",
         format::format_number(damaged.len() as u64)
@@ -217,6 +223,7 @@ fn print_damaged_files(
             }
             entry
         });
+
         report::print_json(&json!({
             "cluster": cluster_name,
             "counts": counts,
@@ -224,6 +231,7 @@ fn print_damaged_files(
         }));
         return;
     }
+
     let suffix = |file: &DamagedFile| if file.deleted { " (deleted file)" } else { "" };
     let printed_all = files::stream_lines(damaged, |f| {
         format!("{} chunks missing{}  {}", f.missing_chunks, suffix(f), path::display_path(&f.path))

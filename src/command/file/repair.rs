@@ -329,6 +329,7 @@ fn repair_until_readable(
         let untouched = repaired_files.iter().all(|sum| *sum == RepairCounts::default());
         let progress = if untouched { RepairProgress::NotStarted } else { RepairProgress::Partial };
         check_disks_available(operation, unknown_servers, dead, progress)?;
+
         let still_damaged =
             files::with_operation_session(operation, RequiredAccess::Write, |files| {
                 check_chunkservers_available(cluster, files, dead, progress)?;
@@ -338,6 +339,7 @@ fn repair_until_readable(
                 find_unreadable_chunks(files, targets)
             })?;
         let chunks: usize = still_damaged.iter().map(|(_, chunks)| chunks.len()).sum();
+
         if chunks == 0 {
             return Ok(targets
                 .iter()
@@ -345,6 +347,7 @@ fn repair_until_readable(
                 .zip(repaired_files)
                 .collect());
         }
+
         if operation.interrupt.is_requested() || started_at.elapsed() > LOCKED_CHUNK_TIMEOUT {
             let kind = if operation.interrupt.is_requested() {
                 ErrorKind::Interrupted
@@ -357,6 +360,7 @@ fn repair_until_readable(
             )
             .hint("run the same command again in a few minutes"));
         }
+
         let note = format!("{chunks} chunks, {} s", started_at.elapsed().as_secs());
         files::show_file_progress(
             &operation.monitor,
@@ -377,9 +381,11 @@ fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
         "some chunks exist only in an older version, which the master may repair itself: waiting \
          until it has checked all chunks once",
     );
+
     let (first, timeout) = query_last_chunk_loop(operation)?;
     let mut end_times = vec![first];
     let started_at = Instant::now();
+
     // The first loop to end may have begun before the wait, so two have to end.
     while end_times.len() < 3 {
         if operation.interrupt.is_requested() {
@@ -394,11 +400,13 @@ fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
                 "`mfsctl status -v` shows the master's chunk operations; run this again later",
             ));
         }
+
         thread::sleep(Duration::from_secs(2));
         let (end, _) = query_last_chunk_loop(operation)?;
         if end_times.last() != Some(&end) {
             end_times.push(end);
         }
+
         let note = format!("{} s", started_at.elapsed().as_secs());
         files::show_file_progress(
             &operation.monitor,
@@ -467,6 +475,7 @@ fn check_disks_available(
             ),
         );
     }
+
     refuse_if_chunks_may_return(
         &describe_unavailable_disks(operation.cluster, &disk_reports, dead),
         progress,
@@ -487,6 +496,7 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
             format!("stopped before the repair was complete: {reason}"),
         ),
     };
+
     Err(error
         .hint(
             "bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl \

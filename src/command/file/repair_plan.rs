@@ -57,6 +57,7 @@ impl<'a> RepairPlan<'a> {
             }
             ChunkRemedy::Zeros => "becomes zeros".to_owned(),
         };
+
         format!(
             "chunk {} (starting at byte {}): {effect}",
             chunk.index,

@@ -74,6 +74,7 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
         return Err(Error::input(format!("{:?} cannot be the name of a storage class", args.name))
             .hint("use 1 to 255 bytes, without leading or trailing spaces"));
     }
+
     let class = parse_class_definition(args)?;
     let accepted = parse_accepted_checks(&args.accept, &[classes::STORAGE_CLASSES_CHECK])?;
     let cluster = context.load_cluster()?;
@@ -87,6 +88,7 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
         &accepted,
     )?;
     operation.journal_start()?;
+
     let created = files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| {
         files.create_class(&class).map_err(|error| match error.status() {
             Some(MasterStatus::CLASSEXISTS) => Error::new(
@@ -107,6 +109,7 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
             _ => error.into(),
         })
     });
+
     files::finish_file_change(&mut operation, created)?;
     let connected_servers = master_report.chunkservers.iter().filter(|s| s.connected).count();
     let copies = class.keep_on.copies();
@@ -120,6 +123,7 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
             quote_if_needed(&args.name)
         ));
     }
+
     for places in [Some(&class.keep_on), class.archive.as_ref().map(|a| &a.placement)]
         .into_iter()
         .flatten()
@@ -151,6 +155,7 @@ fn parse_class_definition(args: &ClassCreateArgs) -> Result<NewStorageClass> {
         }
         copies => Ok(copies),
     };
+
     let parse_hours = |text: &String| {
         let hours = unit::parse_trashtime(text)
             .filter(|seconds| *seconds >= 3600 && seconds.is_multiple_of(3600))
@@ -163,6 +168,7 @@ fn parse_class_definition(args: &ClassCreateArgs) -> Result<NewStorageClass> {
             .hint("write 36h, 30d or 8w")
         })
     };
+
     let archive = match (&args.archive, &args.archive_after) {
         (Some(on), Some(time)) => {
             Some(ArchiveRule { placement: parse_labels(on)?, after_hours: parse_hours(time)? })

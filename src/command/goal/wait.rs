@@ -30,10 +30,12 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
     let entries = files::with_operation_session(operation, RequiredAccess::Read, |files| {
         files::lookup_paths(files, paths)
     })?;
+
     // The number of chunks with too few copies at the last plausible count, and since when the
     // counts have not been plausible.
     let mut last_pending: Option<u32> = None;
     let mut disturbed_since: Option<Instant> = None;
+
     // The smallest number of missing chunks in any count. These chunks are lost, whichever master
     // responds.
     let mut lost = u32::MAX;
@@ -49,6 +51,7 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
             }
             Err(error) => error.kind == ErrorKind::Interrupted,
         };
+
         disturbed_since =
             if is_plausible { None } else { Some(disturbed_since.unwrap_or_else(Instant::now)) };
         // In a large tree a count takes longer than a failover, so it is judged by the time at
@@ -70,6 +73,7 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
             if pending == missing {
                 return report_replication_result(total, missing, copies);
             }
+
             let replicated = total - pending;
             let note = format!(
                 "{} of {} chunks",
@@ -86,6 +90,7 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
             lost = lost.min(missing);
             pause = MIN_POLL_INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR);
         }
+
         let next = Instant::now() + pause;
         while Instant::now() < next {
             if operation.interrupt.is_requested() {
@@ -194,6 +199,7 @@ mod tests {
                 _ => registration_reply(command, payload),
             })
         });
+
         let context = fake_context(&fake);
         let mut operation = Operation::new(&context, &cluster)?;
         wait_for_copies(&mut operation, &[b"/a".to_vec()], 2)

@@ -97,11 +97,13 @@ pub fn run_ha_hold(context: &CommandContext, args: &HaHoldArgs) -> Result<()> {
         args.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let mut operation = Operation::new(context, &cluster)?;
     operation.lock_and_observe("ha pause", false, &targets)?;
+
     let before = query_ha_reports(&cluster, &mut operation.fleet);
     check_targets_reachable(&before, &targets)?;
     let operator_name = operation::operator_identity();
     check_hold_not_shortened(&before, &targets, &operator_name, args.time)?;
     operation.journal_start()?;
+
     let seconds = args.time.as_secs().to_string();
     let started_at = Instant::now();
     // Allow some slack, because both sides count whole seconds and the response takes time.
@@ -122,18 +124,21 @@ pub fn run_ha_hold(context: &CommandContext, args: &HaHoldArgs) -> Result<()> {
         "pause automatic failover",
         is_held,
     )?;
+
     if let Some((node, _)) = after.iter().find(|(_, r)| r.as_ref().is_ok_and(|r| r.busy)) {
         report::print_message(&format!(
             "warning: a failover that began earlier is still running on {node}; see `mfsctl ha \
              status`"
         ));
     }
+
     if failed.is_empty() {
         if args.limit.is_some() && after.len() > targets.len() {
             report::print_message("paused on one side only: the other master may still take over");
         }
         return Ok(());
     }
+
     let kind = if failed.len() < targets.len() { ErrorKind::Incomplete } else { ErrorKind::Failed };
     Err(Error::new(
         kind,
@@ -149,6 +154,7 @@ pub fn run_ha_release(context: &CommandContext, args: &HaReleaseArgs) -> Result<
     let masters = cluster.names_with_role(NodeRole::Master);
     let mut operation = Operation::new(context, &cluster)?;
     operation.lock_and_observe("ha resume", false, &masters)?;
+
     let before = query_ha_reports(&cluster, &mut operation.fleet);
     let is_held = |r: &HaReport| r.hold.is_some();
     let held_nodes: BTreeSet<String> = before
@@ -168,6 +174,7 @@ pub fn run_ha_release(context: &CommandContext, args: &HaReleaseArgs) -> Result<
         let verdict = Ok(vec!["nothing to do: automatic failover is not paused".to_owned()]);
         return RunReport { verdict, ..hold_report(&operation, &before, &before) }.print(context);
     }
+
     let mut consequences = describe_foreign_holds_ended(&before, &operation::operator_identity());
     consequences.extend(describe_moves_after_release(&before));
     if !consequences.is_empty() {
@@ -179,6 +186,7 @@ pub fn run_ha_release(context: &CommandContext, args: &HaReleaseArgs) -> Result<
             ),
         )?;
     }
+
     operation.journal_start()?;
     let (_, mut failed) = apply_hold_command(
         &mut operation,
@@ -188,10 +196,12 @@ pub fn run_ha_release(context: &CommandContext, args: &HaReleaseArgs) -> Result<
         "resume automatic failover",
         |r| !is_held(r),
     )?;
+
     failed.extend(unreachable);
     if failed.is_empty() {
         return Ok(());
     }
+
     Err(Error::new(
         ErrorKind::Incomplete,
         format!("a master may still be paused\n{}", failed.join("\n")),
@@ -325,6 +335,7 @@ fn apply_hold_command(
         }
         results.insert(node.clone(), result);
     }
+
     let record = RunRecord::new(operation.run_result(run::all_succeeded(&results)), &results);
     finish_run(operation, &record, |operation| Ok(hold_report(operation, before, &after)))?;
     Ok((after, failed))
@@ -373,6 +384,7 @@ fn hold_report(
             })
         })
         .collect();
+
     let mut text = Vec::new();
     for (node, reports) in after {
         let line = match (reports, was(node)) {
@@ -397,6 +409,7 @@ fn hold_report(
         };
         text.push(operation.masker.mask(&line));
     }
+
     RunReport {
         document: Some(json!({ "run": operation.run_id, "nodes": nodes })),
         text,
@@ -433,6 +446,7 @@ mod tests {
             "{error}"
         );
         assert!(check_targets_reachable(&reports, &BTreeSet::from(["m1".to_owned()])).is_ok());
+
         let none = [
             ("m1".to_owned(), Err(Failed("x".to_owned()))),
             ("m2".to_owned(), Err(Failed("y".to_owned()))),
@@ -453,6 +467,7 @@ mod tests {
             reason: "new disks".into(),
             set_by: "ann@desk".into(),
         });
+
         let reports = [
             ("m1".to_owned(), Ok(report)),
             ("m2".to_owned(), Err(Failed("unreachable".to_owned()))),

@@ -71,12 +71,14 @@ pub fn choose_address(
         };
         Error::input(message).with_node(hostname).hint(format!("it has {address_list}"))
     };
+
     if let Some(explicit) = explicit {
         let candidate = addresses.iter().find(|candidate| candidate.address == explicit);
         return candidate
             .map(|candidate| (candidate, AddressReason::Explicit))
             .ok_or_else(|| input_error(format!("{hostname} has no address {explicit}")));
     }
+
     let mut external: Vec<&InterfaceAddress> = addresses
         .iter()
         .filter(|candidate| {
@@ -84,6 +86,7 @@ pub fn choose_address(
                 && Some(candidate.address) != vip
         })
         .collect();
+
     // Of two addresses in one network, the first may be the virtual IP of another service.
     external.sort_by_key(|candidate| place.ssh_address != Some(candidate.address));
     let in_vip_network = || {
@@ -98,6 +101,7 @@ pub fn choose_address(
             .find(|candidate| place.ssh_address == Some(candidate.address))
             .map(|candidate| (*candidate, AddressReason::SshDestination))
     };
+
     match external.as_slice() {
         [] => Err(input_error(format!(
             "{hostname} has no IPv4 address that other machines can reach"
@@ -137,6 +141,7 @@ mod tests {
             },
             disks: Vec::new(),
         };
+
         let vip = Some([10, 0, 0, 10].into());
         let of = |machine: &DiscoveredMachine, typed: Option<[u8; 4]>, vip| {
             choose_address(machine, typed.map(Ipv4Addr::from), vip)
@@ -161,12 +166,14 @@ mod tests {
             of(&machine, None, Some([172, 17, 0, 9].into())),
             Ok(([10, 1, 0, 11], AddressReason::SshDestination))
         );
+
         machine.place.ssh_address = Some([10, 0, 0, 11].into());
         assert_eq!(
             of(&machine, None, Some([10, 0, 0, 9].into())),
             Ok(([10, 0, 0, 11], AddressReason::InVipNetwork)),
             "nor that of another service"
         );
+
         machine.place.ssh_address = None;
         assert_eq!(of(&machine, None, None), Ok(([10, 0, 0, 10], AddressReason::FirstAddress)));
         let message = of(&machine, Some([10, 0, 0, 12]), vip).unwrap_err();
@@ -175,6 +182,7 @@ mod tests {
                 && message.contains("it has docker0 172.17.0.1/16, eth0 10.0.0.10/24"),
             "{message}"
         );
+
         machine.addresses.truncate(1);
         assert!(
             of(&machine, None, vip)

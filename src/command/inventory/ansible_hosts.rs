@@ -37,6 +37,7 @@ pub fn resolve_ansible_hosts(
     // The files are read in any case, so that their limits also protect Ansible.
     let mut variable_files = VariableFiles::beside(file);
     let loaded = inventory.load_variable_files(|owner, name| variable_files.read(owner, name));
+
     // Ansible reads neither a pipe that has been read already, nor UTF-16, nor a byte-order mark.
     let is_plain_file =
         file.is_file() && fs::read(file).is_ok_and(|bytes| bytes == text.as_bytes());
@@ -54,12 +55,14 @@ pub fn resolve_ansible_hosts(
             hosts.sort_by_key(|host| inventory.position_of(&host.name).unwrap_or(usize::MAX));
             return Ok(hosts);
         }
+
         // Its message is not repeated here, because it may quote a line with a password.
         print_message(&format!(
             "warning: `{PROGRAM} --list -i {}` failed, so mfsctl reads the file itself",
             file.display()
         ));
     }
+
     loaded?;
     variable_files.print_skipped();
     inventory.into_hosts().map_err(|error| import_error(file, error))
@@ -84,6 +87,7 @@ fn ask_ansible(program: &Path, file: &Path) -> Option<AnsibleInventory> {
             "-i",
             file.to_str()?,
         ]);
+
     let output = LocalTransport::new("localhost")
         .run(&CommandRequest::new(argv).with_timeout(PROGRAM_TIMEOUT))
         .ok()?;

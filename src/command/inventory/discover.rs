@@ -98,6 +98,7 @@ pub fn discover_inventory(
     })?;
     print_discovered_hosts(context, &hosts);
     check_unique_host_names(hosts.iter().map(|host| (host.name(), host)))?;
+
     let interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     let [masters, chunkservers, clients] = assign_roles(args, &hosts, interactive)?;
     check_unique_host_names(masters.iter().map(|master| (master.name.as_str(), master.host)))?;
@@ -119,11 +120,13 @@ pub fn discover_inventory(
             text.parse().map_err(|_| Error::input(format!("{text:?} is not an IPv4 address")))?
         }
     };
+
     let prefix = vip_prefix_length(&masters, vip)?;
     ensure_passed_or_accepted(
         &probe_vip(context, &masters, vip)?.to_check_result(vip, "inventory init"),
         &accepted,
     )?;
+
     let (storing_masters, chunkservers): (Vec<AssignedHost>, Vec<AssignedHost>) =
         chunkservers.into_iter().partition(|chunkserver| {
             masters.iter().any(|master| std::ptr::eq(master.host, chunkserver.host))
@@ -135,6 +138,7 @@ pub fn discover_inventory(
             .map(|assigned_host| build_member(assigned_host, vip, is_chunkserver, &mut guessed))
             .collect::<Result<Vec<_>>>()
     };
+
     let mut master_members = members(&masters, false)?;
     let chunkservers = members(&chunkservers, true)?;
     let clients = members(&clients, false)?;
@@ -147,12 +151,14 @@ pub fn discover_inventory(
             add_chunkserver_role(member, master.host, &metadata_disk);
         }
     }
+
     for (reason, assigned) in guessed
         .iter()
         .filter_map(|(reason, assigned)| Some((reason.guess_explanation()?, assigned)))
     {
         report::print_message(&format!("guessed: {}, {reason}", assigned.join(", ")));
     }
+
     Ok(StarterInventory {
         name: args.name.clone().unwrap_or_else(|| "mfs".to_owned()),
         vip: Some(vip),
@@ -184,6 +190,7 @@ fn probe_vip(
             ArpProbeRequest { interface: master_address.to_string(), vip, peer: *peer },
         );
     }
+
     let machines: Vec<String> = requests.keys().cloned().collect();
     let probes = examine_machines(context, &machines, |host_arg, _, _, transport| {
         Ok((host_arg.to_owned(), run_arp_probe(host_arg, transport, &requests[host_arg])))
@@ -202,12 +209,14 @@ fn check_unique_host_names<'h>(
     for (name, host) in hosts {
         by_name.entry(name).or_default().push(&host.host_arg);
     }
+
     let is_unusable = |name: &str| name.starts_with("localhost") || !is_valid_node_name(name);
     let Some((name, machines)) =
         by_name.iter().find(|(name, machines)| machines.len() > 1 || is_unusable(name))
     else {
         return Ok(());
     };
+
     Err(Error::input(format!(
         "the host name of {} is {name}: each machine needs its own",
         machines.join(" and of ")
@@ -238,6 +247,7 @@ fn vip_prefix_length(masters: &[AssignedHost], vip: Ipv4Addr) -> Result<u8> {
         }
         prefix = prefix.min(master_address.prefix);
     }
+
     if prefix < 31 {
         return Ok(prefix);
     }
@@ -267,6 +277,7 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
                 "prefix": a.prefix,
             })
         };
+
         let host = |DiscoveredHost { host_arg, machine, .. }: &DiscoveredHost| {
             let addresses: Vec<_> = machine.addresses.iter().map(address).collect();
             let disks: Vec<_> = machine.disks.iter().map(disk).collect();
@@ -282,6 +293,7 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
             &json!({ "machines": hosts.iter().map(host).collect::<Vec<_>>() }),
         );
     }
+
     let mut rows = Vec::new();
     for DiscoveredHost { machine, .. } in hosts {
         rows.push(
@@ -312,6 +324,7 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
             );
         }
     }
+
     report::print_message(
         table::render_table(
             "Machines",
@@ -321,6 +334,7 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
         )
         .trim_end(),
     );
+
     let internal = |host: &DiscoveredHost| -> Vec<String> {
         let internal = host
             .machine
@@ -330,6 +344,7 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
         internal.map(|a| format!("{} ({})", a.address, a.interface)).collect()
     };
     let internal: BTreeSet<String> = hosts.iter().flat_map(internal).collect();
+
     if !internal.is_empty() {
         let internal: Vec<&str> = internal.iter().map(String::as_str).collect();
         report::print_message(&format!(
@@ -366,6 +381,7 @@ fn assign_roles<'h>(
                 .hint(format!("the machines are {}", format_word_list(&known)))
         })
     };
+
     let mut unassigned: Vec<&DiscoveredHost> = hosts.iter().collect();
     let mut take = |flag: &[MachineArg],
                     prompt: &str,
@@ -393,6 +409,7 @@ fn assign_roles<'h>(
             }
             flag => flag.to_vec(),
         };
+
         let chosen = |named_host: &MachineArg| {
             let host = find(named_host)?;
             let name = if is_valid_node_name(&named_host.name) {
@@ -407,6 +424,7 @@ fn assign_roles<'h>(
             .retain(|host| !found.iter().any(|named_host| std::ptr::eq(named_host.host, *host)));
         Ok(found)
     };
+
     let mut masters = take(&args.masters, "The two masters", 2, &[])?;
     if args.masters.is_empty() && !interactive {
         report::print_message("guessed: the first two machines are the masters; see --masters");
@@ -421,6 +439,7 @@ fn assign_roles<'h>(
             name.clone_from(candidate);
         }
     }
+
     // If the flags name the clients, the remaining machines are the default chunkservers.
     let clients =
         if args.clients.is_empty() { Vec::new() } else { take(&args.clients, "", 0, &[])? };
@@ -504,6 +523,7 @@ fn choose_metadata_disk(
                 "add a disk, or name one with --disk; for an existing cluster, use `mfsctl adopt`",
             ));
     };
+
     let prompt = format!("Disk of {name} for the metadata ({})", names.join(", "));
     let disk =
         prompt_with_default(interactive && names.len() > 1, &prompt, first)?.unwrap_or_default();
@@ -565,6 +585,7 @@ mod tests {
             },
             usage: if holds.is_empty() { Vec::new() } else { vec![(*holds).to_owned()] },
         };
+
         DiscoveredHost {
             host_arg: host_arg.to_owned(),
             ssh: parse_ssh_destination(host_arg).unwrap(),
@@ -608,6 +629,7 @@ mod tests {
                 .next()
                 .unwrap()
         };
+
         for (words, vip, expected) in [
             ("x", [10, 0, 0, 9], Some(24)),
             ("x", [10, 1, 0, 9], Some(24)),
@@ -620,11 +642,13 @@ mod tests {
                 "{words} {vip:?}"
             );
         }
+
         let mut hosts = hosts;
         hosts
             .iter_mut()
             .flat_map(|host| &mut host.machine.addresses)
             .for_each(|address| address.prefix = 32);
+
         let masters =
             assign_roles(&parse_init_args("x"), &hosts, false).unwrap().into_iter().next().unwrap();
         assert_eq!(
@@ -671,10 +695,12 @@ mod tests {
         ];
         let all = assign_roles(&parse_init_args("x"), &hosts, false).unwrap();
         assert_eq!(all.each_ref().map(|all| joined_names(all)), ["a b", "server3 d", ""]);
+
         let all =
             assign_roles(&parse_init_args("x --chunkservers store=10.0.0.14,c"), &hosts, false)
                 .unwrap();
         assert_eq!(joined_names(&all[1]), "store c");
+
         let member =
             build_member(&all[1][0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new()).unwrap();
         assert_eq!(
@@ -702,6 +728,7 @@ mod tests {
             ),
             discovered_host("10.1.0.14", "d", 14, &[system]),
         ];
+
         let roles = |words: &str| assign_roles(&parse_init_args(words), &hosts, false);
         let found = |words: &str| roles(words).unwrap().each_ref().map(|all| joined_names(all));
         assert_eq!(found("x"), ["a b", "c d", ""]);
@@ -713,6 +740,7 @@ mod tests {
             "/dev/sdb"
         );
         assert!(choose_metadata_disk(&hosts[3], &parse_init_args("x"), false).is_err());
+
         let [_, chunkservers, _] = roles("x").unwrap();
         assert_eq!(
             build_member(&chunkservers[0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new())

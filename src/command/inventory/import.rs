@@ -31,6 +31,7 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
             ImportError::past_limit(0, &format!("{MAX_FOREIGN_FILE_MIB} MiB")),
         ));
     }
+
     let display_path = file.display();
     let formats_hint = "--from takes an Ansible inventory, a hosts file, a table, or a list of \
                         addresses";
@@ -46,12 +47,14 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
             .hint(formats_hint),
         }
     })?;
+
     // A plain list of addresses is also a valid Ansible inventory.
     if matches!(foreign.content, ForeignContent::List(_)) && has_variable_files(file) {
         foreign.content = Some(foreign::ansible::parse_ini(&text))
             .filter(|inventory| inventory.error.is_none())
             .map_or(foreign.content, ForeignContent::Ansible);
     }
+
     let MachineList { mut machines, notes } = match foreign.content {
         ForeignContent::Ansible(inventory) => {
             print_unread_ansible_settings(file);
@@ -61,6 +64,7 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
         ForeignContent::Invalid(error) => return Err(import_error(file, error).hint(formats_hint)),
         ForeignContent::Nothing => MachineList::default(),
     };
+
     if machines.is_empty() {
         return Err(Error::input(format!(
             "{display_path} is {}, which lists no machines",
@@ -68,6 +72,7 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
         ))
         .hint(formats_hint));
     }
+
     let listed_vip = machines
         .iter()
         .position(|machine| is_vip_entry(args, machine))
@@ -77,12 +82,14 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
         foreign.description,
         machines.len()
     ));
+
     let vip_note = listed_vip.map(|vip| {
         format!("guessed: {DEFAULT_VIP_NAME} ({vip}) is the virtual IP, not a machine; see --vip")
     });
     notes.iter().chain(&vip_note).for_each(|note| report::print_message(note));
     assign_imported_roles(args, &mut machines)?;
     print_import_notes(&machines);
+
     let first_user = machines.first().and_then(|first| first.ssh.user.clone());
     let user = first_user
         .filter(|user| machines.iter().all(|machine| machine.ssh.user.as_ref() == Some(user)));
@@ -93,6 +100,7 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
             .map(|machine| build_imported_member(machine, user.is_some()))
             .collect()
     };
+
     Ok(StarterInventory {
         name: args.name.clone().unwrap_or_else(|| "mfs".to_owned()),
         vip: args.vip.or(listed_vip),
@@ -158,6 +166,7 @@ fn assign_imported_roles(
             machine.roles.insert(role);
         }
     }
+
     if !file_has_roles {
         let (masters, guess) = match args.masters.is_empty() {
             true => (
@@ -174,6 +183,7 @@ fn assign_imported_roles(
                 NodeRole::Chunkserver
             });
         }
+
         report::print_message(&format!("guessed: the file specifies no roles, so {guess}"));
         let chunkservers = machines
             .iter()
@@ -188,6 +198,7 @@ fn assign_imported_roles(
             report::print_message(super::MASTERS_STORE_CHUNKS_NOTE);
         }
     }
+
     let omitted: Vec<&str> = machines
         .iter()
         .filter(|machine| machine.roles.is_empty())
@@ -200,6 +211,7 @@ fn assign_imported_roles(
              --masters, --chunkservers or --clients"
         ));
     }
+
     machines.retain(|machine| !machine.roles.is_empty());
     Ok(())
 }
@@ -219,6 +231,7 @@ fn print_import_notes(machines: &[ImportedMachine]) {
             ignored.join(", ")
         ));
     }
+
     let generated =
         |machine: &&ImportedMachine| machine.name.starts_with("node-") && machine.address.is_some();
     let generated: Vec<&str> =

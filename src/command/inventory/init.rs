@@ -26,6 +26,7 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
     if path != Path::new(STDIN) && path.exists() {
         return Err(file_exists_error(path));
     }
+
     let starter = match &args.from {
         Some(file) => import::import_inventory(args, file)?,
         None if args.machines.is_empty() => inventory_from_flags(args)?,
@@ -43,10 +44,12 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
             starter.vip_name()
         ));
     }
+
     let secrets = [generate_secret(), generate_secret(), generate_secret()];
     let text = starter.render(&secrets);
     let name = path.display().to_string();
     let parsed = parse_inventory_text(&name, &text);
+
     // An inventory discovered from machines must be complete. One from flags may be partial, for
     // the operator to edit.
     if let Err(errors) = &parsed
@@ -65,6 +68,7 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
         write_new_inventory(path, &text)?;
         report::print_message(&format!("wrote {name} (mode 0600, it contains new secrets)"));
     }
+
     match parsed {
         Ok(_) if args.dry_run => {}
         Ok(loaded) => {
@@ -105,6 +109,7 @@ fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
         };
         machines.iter().map(member).collect()
     };
+
     if !args.masters.is_empty() || args.vip.is_some() {
         if args.masters.len() != 2 || args.vip.is_none() {
             return Err(Error::input(
@@ -112,6 +117,7 @@ fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
             )
             .hint(example));
         }
+
         starter.masters = members(&args.masters)?;
         starter.chunkservers = members(&args.chunkservers)?;
         for master in &mut starter.masters {
@@ -126,6 +132,7 @@ fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
     } else if !args.chunkservers.is_empty() || !args.clients.is_empty() {
         return Err(Error::input("--chunkservers and --clients need --masters and --vip"));
     }
+
     starter.vip = args.vip.or(starter.vip);
     starter.name = args.name.clone().unwrap_or(starter.name);
     starter.disk = args.disk.clone().or(starter.disk);

@@ -95,6 +95,7 @@ impl VariableFiles {
                 .iter()
                 .try_for_each(|name| self.add_variables(&path.join(name), variables));
         }
+
         let text =
             read_inventory_file(path).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
         self.total_bytes += text.len();

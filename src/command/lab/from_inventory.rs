@@ -36,6 +36,7 @@ pub fn load_lab_spec(path: &Path, name: &str) -> Result<(LabSpec, LabInventorySo
             LabInventorySource::Text(BUILT_IN_INVENTORY.into()),
         ));
     }
+
     let loaded = inventory::load_inventory(path, &options).map_err(to_error)?;
     if loaded.cluster.vip.command.is_some() {
         crate::report::print_message(
@@ -43,6 +44,7 @@ pub fn load_lab_spec(path: &Path, name: &str) -> Result<(LabSpec, LabInventorySo
              with a plain `vip`",
         );
     }
+
     let absolute = std::fs::canonicalize(path)
         .map_err(|e| Error::input(format!("{}: {e}", path.display())))?;
     Ok((lab_spec_from_cluster(&loaded.cluster, name)?, LabInventorySource::File(absolute)))
@@ -55,6 +57,7 @@ fn lab_spec_from_cluster(cluster: &Cluster, name: &str) -> Result<LabSpec> {
     let Some(first) = addresses.first().copied() else {
         return Err(Error::input("the inventory has no nodes"));
     };
+
     let mut prefix = if cluster.vip.prefix <= 30 { cluster.vip.prefix } else { 24 };
     let contains_all_nodes = |prefix| {
         Ipv4Net::new(first, prefix)
@@ -63,6 +66,7 @@ fn lab_spec_from_cluster(cluster: &Cluster, name: &str) -> Result<LabSpec> {
     while prefix > 8 && !contains_all_nodes(prefix) {
         prefix -= 1;
     }
+
     let used: BTreeSet<_> = addresses.iter().copied().chain([cluster.vip.address]).collect();
     let gateway = highest_free_address(first, prefix, &used).ok_or_else(|| {
         Error::input(format!(
@@ -123,6 +127,7 @@ fn build_node_spec(node: &Node) -> LabNodeSpec {
             size,
         );
     }
+
     for device in node.disks.iter().filter_map(|d| d.device.as_deref()) {
         add(device, CHUNK_DISK_BYTES);
     }
@@ -146,6 +151,7 @@ fn whole_disk(device: &str) -> &str {
             _ => device,
         };
     }
+
     let base = device.trim_end_matches(|c: char| c.is_ascii_digit());
     if base.len() == device.len() {
         return device;

@@ -119,6 +119,7 @@ fn deliver_in_order(
             Ok(StreamMessage::Note(note)) => report::print_message(&note),
             Err(_) => {}
         }
+
         // When all streams have ended, flush the remaining lines without delay.
         let ready = window.take_due_lines(
             Instant::now() + if is_closed { REORDER_DELAY } else { Duration::ZERO },
@@ -165,6 +166,7 @@ impl NodeLogStream<'_> {
         if sources.is_empty() {
             return;
         }
+
         let mut from = FollowStart::Time(start_time);
         let mut is_disconnected = slot.transport().is_none();
         while !self.interrupt.is_requested() {
@@ -183,10 +185,12 @@ impl NodeLogStream<'_> {
                 self.wait_before_retry();
                 continue;
             };
+
             if is_disconnected {
                 self.send_note("reconnected; following its log again");
                 is_disconnected = false;
             }
+
             let mut follower = LogStreamParser::new(&sources);
             let request = CommandRequest::new(log::follow_command(&sources, &from))
                 .with_timeout(MAX_STREAM_DURATION);
@@ -202,12 +206,14 @@ impl NodeLogStream<'_> {
                         let _ = self.sender.send(StreamMessage::Line(self.node.name.clone(), line));
                     }
                 }
+
                 if self.interrupt.is_requested() {
                     ControlFlow::Break(())
                 } else {
                     ControlFlow::Continue(())
                 }
             });
+
             match stream_result {
                 Ok(StreamOutcome::Stopped) => return,
                 // The command has reached its maximum lifetime. The next one resumes behind the

@@ -71,6 +71,7 @@ mod tests {
         window.push_line(1, "b", line_at(10), begin + second / 2);
         window.push_line(1, "b", line_at(30), begin + second / 2);
         assert!(window.take_due_lines(begin + second / 2).is_empty());
+
         let times = |all: Vec<(String, NodeLogLine)>| {
             all.into_iter().map(|(_, l)| l.time).collect::<Vec<_>>()
         };
@@ -80,10 +81,12 @@ mod tests {
             "the older one goes first though it came last"
         );
         assert_eq!(times(window.take_due_lines(begin + second)), [0_i64; 0]);
+
         window.push_line(0, "a", line_at(5), begin + second);
         assert_eq!(times(window.take_due_lines(begin + second * 2)), [5, 30]);
         window.push_line(1, "b", line_at(8), begin);
         window.push_line(0, "a", line_at(8), begin);
+
         let nodes: Vec<String> =
             window.take_due_lines(begin + second).into_iter().map(|(node, _)| node).collect();
         assert_eq!(nodes, ["a", "b"], "of the same time, the order is the inventory's");

@@ -57,6 +57,7 @@ impl<'a> FailoverTest<'a> {
             facts_of(&job.state, name)
                 .is_some_and(|facts| facts.pending.contains(FAILOVER_TEST_MARKER))
         });
+
         if marked.is_some() && is_partial_run && !is_declined {
             return None;
         }
@@ -98,6 +99,7 @@ impl<'a> FailoverTest<'a> {
         {
             return;
         }
+
         if let Err(error) = self
             .run_unless_in_use(operation, results)
             .and_then(|()| self.set_marker(operation, false))
@@ -127,6 +129,7 @@ impl<'a> FailoverTest<'a> {
             ));
             return Ok(());
         }
+
         let mut tested = BTreeSet::new();
         loop {
             let snapshot = wait_until_ready(operation, &playbook)?;
@@ -204,6 +207,7 @@ fn test_fence_handler(operation: &mut Operation, direction: SwitchoverDirection)
              the witnesses on port {port}"
         )));
     }
+
     let earlier_calls =
         capture_output(operation, active, &fence_test::note_earlier_calls(cluster))?;
     let fenced =

@@ -58,6 +58,7 @@ impl RebootPlan {
         let mut boots = operation.fleet.query_hosts(&names, |node, transport| {
             read_boot_facts(node, transport, args.if_needed)
         });
+
         for node in remaining {
             if progress.phase_of(node).is_some() {
                 plan.nodes.push(NodeSteps {
@@ -66,6 +67,7 @@ impl RebootPlan {
                 });
                 continue;
             }
+
             let boot = boots.remove(&node.name).transpose().map_err(Error::refused)?;
             let steps = list_steps(
                 args,

@@ -125,6 +125,7 @@ impl RebootProgress {
                     step::survey_failure_reason(state, &master.name)
                 )),
             };
+
             let damaged = |error| {
                 Error::failed(format!(
                     "{}: {PENDING_DIR}/{REBOOT_MARKER} is damaged: {error}",
@@ -138,6 +139,7 @@ impl RebootProgress {
                 Err(reason) => failures.push((master, reason)),
             }
         }
+
         let newest = copies.into_iter().max_by_key(|copy| copy.revision);
         let is_rebooting = |master: &Node| {
             matches!(

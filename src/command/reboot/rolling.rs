@@ -133,6 +133,7 @@ impl RollingReboot<'_> {
                 self.wait_for_boot_id(node, "has booted", |boot_id| boot_id != old_boot_id)?;
             }
         }
+
         self.record_action(node, "reboot");
         Ok(())
     }
@@ -151,6 +152,7 @@ impl RollingReboot<'_> {
             )
             .map_err(Error::failed)?;
         }
+
         let action = request_reboot(self.operation.cluster, node);
         capture_output(&mut self.operation, node, &action)?;
         self.print_note(node, "rebooting");
@@ -202,6 +204,7 @@ impl RollingReboot<'_> {
         let peer = self.operation.cluster.peer(master);
         self.print_note(master, &format!("switching over to {}", peer.name));
         self.operation.release_lock();
+
         let moved = perform_nested_switchover(
             self.operation.context,
             COMMAND_NAME,
@@ -209,6 +212,7 @@ impl RollingReboot<'_> {
             &[],
             self.args.warm_wait,
         );
+
         // The lock is needed after a failure too, to record the end of this run on the masters.
         self.snapshot =
             moved.and(lock_and_take_snapshot(&mut self.operation, COMMAND_NAME, false))?;
@@ -249,6 +253,7 @@ impl RollingReboot<'_> {
                     &mut self.snapshot.report,
                     &[node.name.clone()].into(),
                 );
+
                 let report = &self.snapshot.report;
                 replication.update_and_elapsed(
                     report
@@ -257,6 +262,7 @@ impl RollingReboot<'_> {
                         .filter(|count| *count > 0),
                 );
                 *last_progress = replication.last_progress.max(*last_progress);
+
                 let resync_percent = report
                     .nodes
                     .iter()
@@ -265,6 +271,7 @@ impl RollingReboot<'_> {
                     last_resync_percent = resync_percent;
                     *last_progress = Instant::now();
                 }
+
                 failed = evaluate(
                     &SwitchoverDirection::from_active(operation.cluster, &self.snapshot.state)
                         .check_context(&self.snapshot),

@@ -73,6 +73,7 @@ pub fn repair_and_restore(
         }
         return restore_metadata(operation, args, backups, &snapshot, None);
     }
+
     let Some(repaired) = repair::repair_volume(operation, args, &snapshot)? else { return Ok(()) };
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !takes_part_in_restore(node));
     let restored = observe_without_lock(operation, backups).and_then(|snapshot| {
@@ -102,6 +103,7 @@ fn restore_metadata(
     let cluster = operation.cluster;
     let playbook = playbook::load_embedded_playbook("restore-meta")?;
     let live_version = snapshot.live_version();
+
     // An old restore is resumed only for its final stages, and only if a master is serving.
     let should_resume = |unfinished: &UnfinishedRestore| {
         (!args.start_over || repair_results.is_some())
@@ -128,6 +130,7 @@ fn restore_metadata(
         unsaved_metaloggers: Vec::new(),
         metalogger_hints: unreachable_metalogger_hints(cluster, &snapshot.unreachable),
     };
+
     // Only the final stages remain if the metadata is installed, or if it is no longer needed: the
     // HA agent started a master by itself after the hold of an interrupted run expired.
     if unfinished.is_some_and(|unfinished| {
@@ -142,12 +145,14 @@ fn restore_metadata(
         );
         return Ok(());
     }
+
     let assessment = snapshot.assess_sources(args.from.as_deref())?;
     let mut choice =
         apply_before_change(args, require_restore_choice(operation, snapshot, &assessment)?)?;
     if let Some(served_version) = served_before_repair {
         repair::add_lost_changes(&mut choice, served_version);
     }
+
     restore.restoring.build = provisional_build_spec(snapshot, &choice, &target.name);
     let used =
         [Some(choice.base), choice.extension].into_iter().flatten().map(|n| &snapshot.sources[n]);
@@ -155,6 +160,7 @@ fn restore_metadata(
         .filter(|source| source.kind == RestoreSourceKind::Metalogger)
         .filter_map(|source| source.node.clone())
         .collect();
+
     let preflight = preflight::run_preflight_checks(
         &restore.playbook.gates,
         &restore_check_context(cluster, snapshot, target),
@@ -170,6 +176,7 @@ fn restore_metadata(
         &full_plan,
         resumed_run.as_deref().filter(|_| repair_results.is_none()),
     );
+
     // This is only a warning: a resumed restore already has some of the copies, and a separate disk
     // may be mounted on that directory.
     let needed_space = choice.required_space(&snapshot.sources, &target.name);
@@ -185,12 +192,14 @@ fn restore_metadata(
              free: free some space first"
         ));
     }
+
     sources::ensure_running_metaloggers_readable(&snapshot.state, &snapshot.unreachable)?;
     ensure_preflight_passed(operation, &preflight, &[])?;
     ensure_no_refused_or_unknown_hosts(operation, &[&full_plan])?;
     if args.dry_run {
         return Ok(());
     }
+
     transfer::ensure_local_backup_intact(operation, &snapshot.sources[choice.base])?;
     if repair_results.is_none() || choice.loss.needs_acceptance() {
         confirm_restore(operation, args, snapshot, &choice)?;
@@ -198,6 +207,7 @@ fn restore_metadata(
     if repair_results.is_none() {
         operation.journal_start()?;
     }
+
     // No master serves while the nodes are observed again, so unreachable nodes are not retried
     // unless they could provide a copy.
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !takes_part_in_restore(node));
@@ -249,6 +259,7 @@ fn provisional_build_spec(
             _ => format!("a copy of the {}", source.describe_location()),
         }
     };
+
     MetadataBuildSpec {
         metadata_files: choice.metadata.clone(),
         base: name(choice.base),
@@ -286,6 +297,7 @@ fn print_restore_plan(
         }
         return;
     }
+
     let mut text = report::restore::render_restore_sources(
         operation.cluster,
         assessment,
@@ -328,6 +340,7 @@ fn confirm_restore(
     if !choice.loss.needs_acceptance() {
         return operation.confirm(args.yes, &prompt);
     }
+
     let accepted = args.accept_rollback_to.map(|version| version.to_string());
     operation.confirm_by_typing(
         &choice.next.to_string(),
@@ -345,6 +358,7 @@ fn ignored_flags_note(args: &RestoreMetaArgs) -> Option<String> {
             "{from} is not restored again; to repeat the restore, add --start-over"
         ));
     }
+
     let backups = args.backups.iter().map(|dir| format!("--backups {}", dir.display()));
     let unused: Vec<String> = backups
         .chain(args.before_change.map(|change| format!("--before-change {change}")))
@@ -462,6 +476,7 @@ impl RestoreRun {
                     return Ok(self.roll_back(operation));
                 }
             };
+
         let succeeded = self.apply_stages(operation, &current, INSTALL_STAGES)?;
         if !succeeded
             && (!self.results.values().any(may_have_installed)
@@ -469,6 +484,7 @@ impl RestoreRun {
         {
             return Ok(self.roll_back(operation));
         }
+
         if !succeeded {
             return Ok(RestoreOutcome::Incomplete);
         }
@@ -498,6 +514,7 @@ impl RestoreRun {
             ));
             self.unsaved_metaloggers.push(node.clone());
         }
+
         let assessment = current.assess_sources(args.from.as_deref())?;
         let choice = assessment
             .choice
@@ -510,6 +527,7 @@ impl RestoreRun {
                 "the best source has changed since you confirmed. It is now: {best}"
             )));
         }
+
         let MetadataRestore { run_id: run, target, .. } = &self.restoring;
         let mut transfer = |n: usize| {
             transfer_source(operation, &current.sources[n], run, target).map_err(Error::failed)
@@ -587,6 +605,7 @@ impl RestoreRun {
         if args.dry_run {
             return change::report_dry_run(operation, &plan, false);
         }
+
         operation.journal_start()?;
         let outcome = self.apply_stages(operation, snapshot, POST_INSTALL_STAGES);
         let outcome = outcome.map(|succeeded| {
@@ -619,6 +638,7 @@ impl RestoreRun {
                 &restore_check_context(cluster, before, target),
                 &now,
             );
+
             if checks.iter().all(|a| a.passed)
                 || has_chunk_return_stalled(&mut stall, &report)
                 || operation.interrupt.is_requested()
@@ -664,6 +684,7 @@ impl RestoreRun {
                 "stopped": stopped,
                 "copies": copies,
             });
+
             Ok(RunReport {
                 document: Some(document),
                 text: Vec::new(),
@@ -693,6 +714,7 @@ impl RestoreRun {
             "the old metadata is saved in {copies} on masters and metaloggers{without}, and on the \
              volume"
         );
+
         match outcome {
             RestoreOutcome::Serving(checks) if checks.iter().all(|a| a.passed) => {
                 let summary = format!(
@@ -800,6 +822,7 @@ mod tests {
             #[command(flatten)]
             args: RestoreMetaArgs,
         }
+
         let note_for = |flags: &str| {
             ignored_flags_note(
                 &TestCli::parse_from(["restore-meta"].into_iter().chain(flags.split_whitespace()))
@@ -812,6 +835,7 @@ mod tests {
                 .unwrap()
                 .starts_with("node2 is not restored again")
         );
+
         let other = note_for("--backups /b/1 --backups /b/2 --before-change 7").unwrap();
         assert!(
             other.contains("--backups /b/1 --backups /b/2 --before-change 7;")

@@ -21,6 +21,7 @@ pub fn find_node_backups(operation: &mut Operation, from: Option<&str>) -> Vec<R
         directories
             .extend(schedule.nodes.iter().map(|node| (node.clone(), schedule.directory.as_str())));
     }
+
     // The named backup may be left from an earlier inventory.
     let named = from
         .and_then(|from| from.trim_end_matches('/').split_once(':'))
@@ -31,6 +32,7 @@ pub fn find_node_backups(operation: &mut Operation, from: Option<&str>) -> Vec<R
     {
         directories.insert(node.to_owned(), directory);
     }
+
     let listings =
         operation.fleet.query_hosts(&directories.keys().cloned().collect(), |node, transport| {
             program::ensure_node_program(transport).map_err(|error| error.to_string())?;
@@ -42,6 +44,7 @@ pub fn find_node_backups(operation: &mut Operation, from: Option<&str>) -> Vec<R
                 &cluster.name,
                 named_path,
             ]));
+
             let output = transport
                 .run(&request.with_timeout(RESTORE_STEP_TIMEOUT))
                 .map_err(|error| error.to_string())?;
@@ -50,6 +53,7 @@ pub fn find_node_backups(operation: &mut Operation, from: Option<&str>) -> Vec<R
             }
             parse_node_backups(&output.stdout_text()).map_err(|error| error.to_string())
         });
+
     let mut sources = Vec::new();
     for (node, listing) in listings {
         let unreadable = |reason| {

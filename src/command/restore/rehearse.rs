@@ -59,6 +59,7 @@ pub fn rehearse_restore(
         }
         return Ok(());
     }
+
     report::print_message(&summary);
     let run_id = format!(
         "rehearsal-{}-{}",
@@ -73,6 +74,7 @@ pub fn rehearse_restore(
         &run_id,
         &node,
     );
+
     remove_rehearsal_files(operation, snapshot, &choice, &run_id, &node);
     let rehearsal = result.map_err(|reason| {
         let error = Error::failed(format!(
@@ -146,6 +148,7 @@ fn select_rehearsal_node(
             })?
         }
     };
+
     let memory = snapshot.restore_facts.get(&chosen.name).map_or(0, |s| s.state.memory);
     if memory < needed_memory {
         let left = format::format_bytes(memory);
@@ -184,6 +187,7 @@ fn copy_and_build_metadata(
             program::ensure_node_program(transport).map_err(|e| e.to_string())
         })
         .map_err(|reason| format!("{node}: {reason}"))?;
+
     let before = query_live_version(operation, snapshot);
     let started_at = Instant::now();
     let base = transfer_source(operation, &snapshot.sources[choice.base], run_id, node)?;
@@ -201,6 +205,7 @@ fn copy_and_build_metadata(
         version: choice.next,
         stop_at_version: stops_at_version,
     };
+
     operation.monitor.print_note(&format!("{node}: mfsmaster is building the metadata"));
     let started_at = Instant::now();
     let output = run_slow_command(operation, node, build_command(run_id, &build))?;
@@ -253,6 +258,7 @@ fn remove_rehearsal_files(
             ));
         }
     }
+
     if let Ok(local_dir) = transfer::local_staging_directory(&operation.cluster.name, run_id) {
         let _ = std::fs::remove_dir_all(local_dir);
     }
@@ -307,6 +313,7 @@ fn print_rehearsal_result(
         });
         return report::print_json(&value);
     }
+
     let last =
         built.last_time.map_or_else(|| "not known".to_owned(), report::format::format_local_time);
     let mut text = format!(
@@ -321,6 +328,7 @@ fn print_rehearsal_result(
         rehearsal.copy_time.as_secs_f64(),
         rehearsal.build_time.as_secs_f64(),
     );
+
     let live = before
         .zip(after)
         .map(|(before, after)| (format::format_number(before), format::format_number(after)));

@@ -77,6 +77,7 @@ pub fn repair_volume(
         .choice
         .map(|choice| apply_before_change(args, choice))
         .transpose()?;
+
     let target = select_target_master(cluster, snapshot)?;
     let unfinished = sources::find_unfinished_restore(&snapshot.restore_facts);
     let continues = unfinished.is_some();
@@ -92,6 +93,7 @@ pub fn repair_volume(
         served_version: snapshot.live_version(),
         ..MetadataRestore::default()
     };
+
     let plan = plan_on_reachable_nodes(&playbook, cluster, snapshot, &restoring, &[])?;
     let preflight = preflight::run_preflight_checks(
         &playbook.gates,
@@ -108,6 +110,7 @@ pub fn repair_volume(
     } else {
         change::print_preflight_results(operation, &preflight);
     }
+
     sources::ensure_running_metaloggers_readable(&snapshot.state, &snapshot.unreachable)?;
     ensure_preflight_passed(operation, &preflight, &[])?;
     ensure_no_refused_or_unknown_hosts(operation, &[&plan])?;
@@ -121,12 +124,14 @@ pub fn repair_volume(
             master.name
         ));
     }
+
     if args.dry_run {
         let steps = "after the repair, the metadata is restored from the best copy";
         report::print_message(steps);
         report::record_planned_steps(steps);
         return Ok(None);
     }
+
     let question = "repair the file system on the metadata volume, then restore the metadata from \
                     the best copy; clients wait meanwhile";
     change::confirm_and_begin(operation, &plan, false, args.yes, question)?;
@@ -162,6 +167,7 @@ fn abort_failed_repair(
         if undone { RunResult::RolledBack } else { RunResult::Incomplete },
         results,
     );
+
     let kind = match (operation.interrupt.is_requested(), undone) {
         (true, _) => ErrorKind::Interrupted,
         (false, true) => ErrorKind::RolledBack,
@@ -174,6 +180,7 @@ fn abort_failed_repair(
         )
         .hint(RERUN_HINT);
     }
+
     Error::new(
         kind,
         format!(

@@ -184,6 +184,7 @@ pub fn observe_restore_sources(
                 )
             })
         });
+
     let mut restore_facts = BTreeMap::new();
     let mut unreachable = Vec::new();
     for (node, result) in probe_results {
@@ -194,6 +195,7 @@ pub fn observe_restore_sources(
             Err(reason) => unreachable.push((node, reason)),
         }
     }
+
     let mut sources = collect_node_sources(cluster, &state, &restore_facts);
     sources.extend(backups);
     let is_unread_backup = |source: &RestoreSource| {
@@ -206,10 +208,12 @@ pub fn observe_restore_sources(
             unreachable.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
         return Err(Error::failed(format!("no node could be reached\n{}", lines.join("\n"))));
     }
+
     let mut file_system_id_counts: BTreeMap<u64, usize> = BTreeMap::new();
     for id in restore_facts.values().flat_map(|node_facts| &node_facts.filesystem_ids) {
         *file_system_id_counts.entry(*id).or_default() += 1;
     }
+
     let unread_side = find_unread_side(cluster, &state, &sources);
     Ok(RestoreSnapshot {
         report,
@@ -311,6 +315,7 @@ fn collect_node_sources(
             contents,
         });
     }
+
     let resumable =
         find_unfinished_restore(restore_facts).filter(|unfinished| !unfinished.is_stale);
     for node in &cluster.nodes {
@@ -337,6 +342,7 @@ fn collect_node_sources(
             backup_time: None,
             contents: Ok(contents.clone()),
         };
+
         sources.extend(
             node_facts
                 .metalogger
@@ -388,6 +394,7 @@ fn find_backups_in(dir: &Path) -> Result<Vec<RestoreSource>> {
             candidates.push(path);
         }
     }
+
     candidates.sort();
     let sources: Vec<RestoreSource> =
         candidates.iter().filter(|p| may_hold_metadata(p)).map(|p| read_backup_source(p)).collect();
@@ -512,6 +519,7 @@ mod tests {
         let link = dir.path().join("link");
         std::fs::create_dir_all(there.join("prod-1")).unwrap();
         std::os::unix::fs::symlink(&there, &link).unwrap();
+
         let source = read_backup_source(&link.join("prod-1"));
         for (path, same) in [
             ("link/prod-1", true),
@@ -554,6 +562,7 @@ mod tests {
             present: true,
             files: Vec::new(),
         }];
+
         let sources_of = |node: &RestoreFacts| {
             collect_node_sources(
                 &cluster,
@@ -562,10 +571,12 @@ mod tests {
             )
         };
         let before = sources_of(&node);
+
         // The new restore has started.
         node.state.run = Some("second".to_owned());
         let mut now = sources_of(&node);
         assert_eq!((before[0].current, now[0].current), (true, false));
+
         carry_over_current_flags(&mut now, &before);
         assert!(now[0].current);
     }
@@ -581,6 +592,7 @@ mod tests {
         let mut away = facts_with_restore("now", 60, false);
         away.metalogger = Some(directory("/var/lib/mfs"));
         away.saved_copies = vec![directory("/var/lib/mfsctl-restore/now/metalogger")];
+
         let mut restore_facts = BTreeMap::from([
             ("node1".to_owned(), RestoreFacts::default()),
             ("node2".to_owned(), away),
@@ -591,11 +603,13 @@ mod tests {
                 .map(|source| source.current)
                 .collect()
         };
+
         assert!(!find_unfinished_restore(&restore_facts).unwrap().is_stale);
         assert_eq!(current(&restore_facts), [true, true]);
         restore_facts.get_mut("node1").unwrap().state.restored.insert("now".to_owned());
         assert!(find_unfinished_restore(&restore_facts).unwrap().is_stale);
         assert_eq!(current(&restore_facts), [false, false], "its changes were given up");
+
         restore_facts.get_mut("node2").unwrap().state.metalogger_reset = true;
         assert_eq!(current(&restore_facts), [true, false]);
         // The next restore has started, saved its copies, and observes the nodes again.

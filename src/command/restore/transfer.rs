@@ -40,6 +40,7 @@ pub fn transfer_source(
             read_local_copy(operation, Path::new(&source.path)).map_err(|e| e.message())??;
         return upload_copy(operation, Path::new(&source.path), &saved, run_id, target);
     };
+
     let saved = save_source_on_node(operation, source, node, run_id)?;
     if node == target {
         return saved
@@ -49,6 +50,7 @@ pub fn transfer_source(
             .map(str::to_owned)
             .ok_or_else(|| format!("{node}: the saved copy has no name"));
     }
+
     let local_dir = local_staging_directory(&operation.cluster.name, run_id)?
         .join(format!("{node}-{}", content_based_name(&saved)));
     operation.monitor.print_note(&format!(
@@ -80,6 +82,7 @@ fn save_source_on_node(
     let source_path =
         if source.kind == RestoreSourceKind::Volume { "@VIEW" } else { source.path.as_str() };
     let mut argv = metadata_command(&["keep", &work_dir, source_path, &name, "live"]);
+
     if source.kind == RestoreSourceKind::Volume {
         argv.splice(0..0, [HA_SCRIPT.to_owned(), "view".to_owned()]);
     }
@@ -118,6 +121,7 @@ fn checksum_and_verify_directory(dir: &Path) -> Result<SavedMetadataCopy, String
             ));
         }
     }
+
     files.sort();
     verify_backup_integrity(dir, &files)?;
     Ok(SavedMetadataCopy { dir: dir.display().to_string(), files })
@@ -138,6 +142,7 @@ fn verify_backup_integrity(dir: &Path, files: &[(String, u64, String)]) -> Resul
         .lines()
         .filter_map(|line| line.split_once("  "))
         .filter(|(_, name)| needed(name));
+
     match listed.find(|(sum, name)| {
         !files.iter().any(|(file, _, actual_sum)| file == name && actual_sum == sum)
     }) {
@@ -167,6 +172,7 @@ fn verify_manifest_version(dir: &Path) -> Result<(), String> {
     if text.is_empty() {
         return Err(format!("{} is incomplete: its manifest.json is empty", dir.display()));
     }
+
     let manifest = BackupManifest::read(dir)
         .map_err(|error| format!("{} cannot be verified: {error}", dir.display()))?;
     let contents =
@@ -177,6 +183,7 @@ fn verify_manifest_version(dir: &Path) -> Result<(), String> {
         .map(|candidate| candidate.next_version)
         .max()
         .unwrap_or(0);
+
     if reached >= manifest.version {
         return Ok(());
     }
@@ -235,6 +242,7 @@ fn upload_copy(
         "{target}: sending {} of metadata",
         format::format_bytes(saved.total_bytes())
     ));
+
     let bytes = saved.total_bytes().to_string();
     if run_slow_command(
         operation,
@@ -245,6 +253,7 @@ fn upload_copy(
     {
         return Ok(name);
     }
+
     let partial_dir = format!("{work_dir}/{name}.new");
     run_interruptible_transfer(operation, target, |transport, check_interrupt| {
         for (file, ..) in &saved.files {
@@ -258,6 +267,7 @@ fn upload_copy(
             )
             .map_err(|e| e.to_string())?;
         }
+
         transfer::upload_file(
             transport,
             &mut checksum_list.as_bytes(),
@@ -333,10 +343,12 @@ mod tests {
             .slot("node1")
             .connect(context.connector(), cluster.node("node1").unwrap())
             .unwrap();
+
         // Reading a FIFO blocks until it is written to.
         let pipe = dir.path().join("metadata.mfs");
         let host = fake.host("node1");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+
         let writer = thread::spawn(move || {
             // Wait at most 30 s for a keep-alive.
             for _ in 0..6000 {
@@ -348,6 +360,7 @@ mod tests {
             std::fs::write(&pipe, "one")
         });
         assert_eq!(read_local_copy(&mut operation, dir.path()).unwrap().unwrap().files.len(), 1);
+
         writer.join().unwrap().unwrap();
         assert!(fake.host("node1").keepalive_count() > 0);
     }
@@ -373,6 +386,7 @@ mod tests {
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("metadata.mfs", "one");
         write("changelog.0.mfs", "two");
+
         let list = format_checksum_list(&checksum_and_verify_directory(dir.path()).unwrap());
         write("manifest.json", "{}");
         write(CHECKSUMS_FILE, &format!("{list}{}  manifest.json\n", "0".repeat(64)));
@@ -383,6 +397,7 @@ mod tests {
                 .unwrap_err()
                 .contains("changelog.0.mfs has changed since the backup was created")
         );
+
         std::fs::remove_file(dir.path().join("changelog.0.mfs")).unwrap();
         assert!(checksum_and_verify_directory(dir.path()).unwrap_err().contains("changelog.0.mfs"));
     }
@@ -422,6 +437,7 @@ mod tests {
             "time": "t",
             "mfsctl": "0",
         });
+
         std::fs::write(dir.path().join(archive::MANIFEST_FILE), manifest.to_string()).unwrap();
         copy("metadata.mfs.back");
         let error = checksum_and_verify_directory(dir.path()).unwrap_err();
@@ -429,12 +445,14 @@ mod tests {
             error.contains("is incomplete: it reaches version 125, and its manifest.json says 203"),
             "{error}"
         );
+
         std::fs::write(dir.path().join(CHECKSUMS_FILE), "").unwrap();
         assert_eq!(
             checksum_and_verify_directory(dir.path()).unwrap_err(),
             error,
             "an empty list is none"
         );
+
         copy("changelog.0.mfs");
         checksum_and_verify_directory(dir.path()).unwrap();
         let text = manifest.to_string();
@@ -449,12 +467,14 @@ mod tests {
                 "{damaged}"
             );
         }
+
         std::fs::write(dir.path().join(archive::MANIFEST_FILE), "").unwrap();
         assert!(
             checksum_and_verify_directory(dir.path())
                 .unwrap_err()
                 .contains("manifest.json is empty")
         );
+
         std::fs::remove_file(dir.path().join("changelog.0.mfs")).unwrap();
         std::fs::remove_file(dir.path().join(archive::MANIFEST_FILE)).unwrap();
         checksum_and_verify_directory(dir.path()).expect("any other directory is taken as it is");

@@ -94,6 +94,7 @@ impl SecretRotationDraft {
             .filter(|p| p.kind == Some(SecretKind::TenantPassword))
             .map(|p| p.value.expose())
             .collect();
+
         let mut new: BTreeMap<usize, Secret> = BTreeMap::new();
         for group in groups {
             // A password appears at an export and at the mounts that use it, and all of them get
@@ -121,6 +122,7 @@ impl SecretRotationDraft {
                 .hint("omit it from the command"));
             }
         }
+
         if new.is_empty() {
             return Err(Error::input("the inventory has no such secret"));
         }
@@ -131,17 +133,20 @@ impl SecretRotationDraft {
             files: BTreeMap::new(),
             context,
         };
+
         // Replace from the end of the text backwards, so that earlier positions stay valid.
         let mut order: Vec<(&StoredSecret, &Secret)> =
             new.iter().map(|(index, secret)| (&old.secrets[*index], secret)).collect();
         order.sort_by_key(|(location, _)| std::cmp::Reverse(location.at));
         order.dedup_by_key(|(location, _)| location.at);
+
         let mut changes: Vec<String> =
             order.iter().map(|(location, _)| editor.describe_location(location, &path)).collect();
         changes.reverse();
         for (location, secret) in order {
             editor.replace_secret(location, secret)?;
         }
+
         let SecretEditor { text, files, .. } = editor;
         let age_identities = context.global.age_identity.clone();
         let options = LoadOptions {
@@ -151,6 +156,7 @@ impl SecretRotationDraft {
             pending_secret_files: files.clone(),
             ..LoadOptions::default()
         };
+
         let loaded = inventory::load_inventory_text(&path, text.clone(), &options)
             .map_err(|all| inventory_error(&all))?;
         verify_only_selected_secrets_changed(&old, &loaded, &new)?;
@@ -202,6 +208,7 @@ impl SecretRotationDraft {
                 }
                 Ok(())
             });
+
             if let Err(error) = result {
                 for (path, before) in written.into_iter().rev() {
                     inventory_file::replace_inventory_quietly(&path, &before)?;
@@ -209,6 +216,7 @@ impl SecretRotationDraft {
                 return Err(error);
             }
         }
+
         let path = self.path.display();
         report::print_message(&format!(
             "the new secrets are in {path}: `mfsctl provision` with an older copy of that file \
@@ -260,6 +268,7 @@ impl SecretEditor<'_> {
         if location.at.file > 0 && location.source != SecretSource::File {
             return Err(unwritable_error("it is defined in an inventory overlay"));
         }
+
         let replaced = match location.source {
             SecretSource::File => {
                 self.files.insert(self.inventory_dir.join(&location.text), secret.clone());
@@ -289,6 +298,7 @@ impl SecretEditor<'_> {
                 stored_secret::replace_age_secret(&self.text, location, &armoured)
             }
         };
+
         self.text = replaced.ok_or_else(|| {
             unwritable_error(&format!(
                 "line {} uses syntax that mfsctl cannot edit",
@@ -319,11 +329,13 @@ fn verify_only_selected_secrets_changed(
         .nothing_changed()
         .hint("store each secret separately"));
     }
+
     if old.secrets.len() == new.secrets.len()
         && inventory_file::clusters_are_equal(&old.cluster, &new.cluster)
     {
         return Ok(());
     }
+
     Err(Error::input("the edit would change more than the secrets in the inventory")
         .nothing_changed()
         .hint("replace the secrets manually, then run `mfsctl provision`"))
@@ -420,6 +432,7 @@ nodes:
             (4, true),
             "nothing is written yet"
         );
+
         let summary = draft.format_changes();
         assert!(
             summary.contains("drbd secret in ")
@@ -427,11 +440,13 @@ nodes:
                 && summary.contains("i.yaml, line 8"),
             "{summary}"
         );
+
         draft.write_files().unwrap();
         let cluster = &draft.cluster;
         let after = files.read("i.yaml");
         assert_eq!(files.read("secrets/drbd"), format!("{}\n", cluster.drbd.secret.expose()));
         assert_eq!(cluster.keepalived.password.as_ref().unwrap().expose().len(), 8);
+
         let new = [
             ("old-auth-code", cluster.moosefs.auth.expose()),
             ("oldvrrp", cluster.keepalived.password.as_ref().unwrap().expose()),
@@ -477,17 +492,20 @@ nodes:
             .iter()
             .filter_map(|e| Some(e.password.as_ref()?.expose()))
             .collect();
+
         assert_eq!((exports.len(), draft.secret_count), (2, 2));
         let mounts = &draft.cluster.node("cl").unwrap().mounts;
         assert!(
             mounts.iter().all(|mount| exports.contains(&mount.password.as_ref().unwrap().expose()))
         );
+
         let text = files.read("i.yaml");
         assert!(
             text.matches(exports[0]).count() == 2 || text.matches(exports[1]).count() == 2,
             "{text}"
         );
         assert!(!text.contains("old-export") && text.contains("      -----BEGIN AGE"), "{text}");
+
         // The written inventory equals the validated one.
         let again = files.draft(&[SecretGroup::Tenants]).unwrap();
         assert!(inventory_file::clusters_are_equal(&again.cluster, &draft.cluster));
@@ -517,11 +535,13 @@ nodes:
             refused("password: oldvrrp, ", "", SecretGroup::Keepalived)
                 .contains("has no such secret")
         );
+
         fs::write(
             files.0.path().join("other"),
             age::x25519::Identity::generate().to_string().expose_secret(),
         )
         .unwrap();
+
         let both = format!("{}\n{}\n", files.read("identity"), files.read("other"));
         fs::write(files.0.path().join("identity"), both).unwrap();
         files.write(&text);

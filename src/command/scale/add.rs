@@ -68,6 +68,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         request.command_name,
         request.change.dry_run,
     )?;
+
     let leave = DepartureRequest {
         node: node.name.clone(),
         disk: request.disk.map(str::to_owned),
@@ -77,6 +78,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         .map(departure::recorded_departures)
         .unwrap_or_default();
     let cancels_removal = departure.stage(request.disk).is_some();
+
     if request.disk.is_some() && departure.stage(None).is_some() {
         return Err(Error::refused(format!(
             "{} and all its disks are being removed, or have been removed",
@@ -84,6 +86,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         ))
         .hint(format!("to keep it: `mfsctl node add {}`", node.name)));
     }
+
     let mut options = RunOptions::default();
     if let (true, Some(Ok(facts))) = (cancels_removal, observed.state.get_mut(&node.name)) {
         let has_left = |path: &str| {
@@ -94,6 +97,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
             chunk_mounts::overwrite_entries_for_readded_disks(node, facts, has_left);
         departure::apply_request_to_facts(facts, &leave);
     }
+
     let scopes = provisioning_scopes(&cluster, request);
     let planned = |scope: &PlanScope| {
         plan::build_plan(&provision, &cluster, &observed.state, scope, &options)
@@ -102,6 +106,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
     let all: Vec<&ClusterPlan> = plans.iter().collect();
     ensure_no_downgrade(&operation, &observed.state, &all)?;
     ensure_no_copy_loss(&mut operation, &observed.state, &all, request.accepted_checks)?;
+
     let refused = ensure_no_refused_or_unknown_hosts(&operation, &all);
     refused.map_err(|error| {
         unreachable_master_hint(&cluster, &plans, &node.name).into_iter().fold(error, Error::hint)
@@ -112,6 +117,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         .find_map(|plan| secret_replacement_warning(&cluster, plan))
         .iter()
         .for_each(|note| operation.monitor.print_note(note));
+
     let pending = find_join_problems(&observed.report, node, request.disk);
     let count = plans.iter().map(ClusterPlan::len).sum::<usize>() + usize::from(cancels_removal);
     let success_message = match request.disk {
@@ -126,6 +132,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
     {
         return print_scale_result(&operation, request, "nothing to do", &success_message, None);
     }
+
     for plan in plans.iter().filter(|p| !p.is_empty()) {
         report::print_message(operation.render_plan(plan, false).trim_end());
     }
@@ -145,10 +152,12 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         }
         return Ok(());
     }
+
     if count > 0 {
         operation.confirm(request.change.yes, &report::format::format_count(count, "action"))?;
         operation.journal_start()?;
     }
+
     let mut results = HostResults::new();
     let outcome = apply_addition(
         &mut operation,
@@ -158,11 +167,13 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         observed.state,
         &mut results,
     );
+
     operation.journal_end(&results);
     let lines = run::format_stop_reasons(&results);
     if !lines.is_empty() || operation.interrupt.is_requested() {
         return Err(unfinished_error(&operation, &lines.join("\n")));
     }
+
     outcome?;
     let observed = operation.wait_until(&success_message, JOIN_TIMEOUT, |operation, _| {
         let pending =
@@ -225,6 +236,7 @@ fn apply_addition(
         }
         state = take_snapshot_quietly(operation).state;
     }
+
     for scope in scopes {
         state.extend(operation.observe_hosts(&scope.hosts_to_observe(cluster)));
         run::merge_results(
@@ -266,12 +278,14 @@ fn find_join_problems(report: &ClusterReport, node: &Node, disk: Option<&str>) -
             .filter(|p| !is_in_use(p));
         problems.extend(unused.map(|path| format!("the chunkserver does not use {path}")));
     }
+
     if disk.is_some() {
         return problems;
     }
     if node.has_role(NodeRole::Metalogger) && report.metalogger(view).is_none() {
         problems.push("the metalogger is not connected".to_owned());
     }
+
     problems.extend(
         view.mounts
             .iter()
@@ -306,6 +320,7 @@ mod tests {
             .unwrap();
             unreachable_master_hint(&world.cluster, &[plan], "node3")
         };
+
         assert_eq!(hint(&world), None);
         world.state.insert("node2".to_owned(), Err("no route".to_owned()));
         assert!(

@@ -67,6 +67,7 @@ pub fn remove_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> 
             Err(error) if is_drained && error.kind == ErrorKind::Locked => Some(error.reason()),
             Err(error) => return Err(error),
         };
+
         removal.wait_until_drained(context, lock_holder.as_deref())?;
         is_drained = true;
         // Reload the inventory, which others may have changed. Keep the old one if that fails, as
@@ -112,6 +113,7 @@ impl<'a> NodeRemoval<'a> {
         if is_drained && self.drain_progress(&snapshot)? != DrainProgress::Done {
             return Ok(false);
         }
+
         self.is_disconnected =
             node.has_role(NodeRole::Chunkserver) && self.check_context(&snapshot).is_disconnected();
         let recorded_stage = match step::facts_of(&snapshot.state, &node.name) {
@@ -122,6 +124,7 @@ impl<'a> NodeRemoval<'a> {
                     .map(|()| true);
             }
         };
+
         // Disregard a completed removal if the chunks are still served: an earlier run was
         // interrupted at that point, or the chunkserver was started again. Other copies of its
         // chunks may have been deleted since.
@@ -143,6 +146,7 @@ impl<'a> NodeRemoval<'a> {
                 .report
                 .master_report()
                 .is_some_and(|master_report| master_report.chunks.all.missing == 0);
+
         if recorded_stage == Some(DepartureStage::Left)
             && final_plan.is_empty()
             && has_all_chunks
@@ -152,6 +156,7 @@ impl<'a> NodeRemoval<'a> {
         {
             return self.print_result(&operation, "nothing to do").map(|()| true);
         }
+
         if is_drained && recorded_stage == Some(DepartureStage::Leaving) {
             self.ensure_no_unconfirmed_writes(&operation, &mark_plan)?;
         }
@@ -161,6 +166,7 @@ impl<'a> NodeRemoval<'a> {
         witness_job.iter().try_for_each(|job| {
             ensure_changed_vip_is_free(&mut operation, &snapshot.state, &[&job.plan])
         })?;
+
         let next_plan =
             if recorded_stage == Some(DepartureStage::Left) { &final_plan } else { &mark_plan };
         print_preflight_results(&operation, &preflight);
@@ -171,6 +177,7 @@ impl<'a> NodeRemoval<'a> {
                 .collect();
             self.print_dry_run(&operation, &snapshot, &preflight, &plans);
         }
+
         ensure_preflight_passed(&operation, &preflight, request.accepted_checks)?;
         ensure_no_refused_or_unknown_hosts(&operation, &[next_plan])?;
         if request.change.dry_run {
@@ -188,10 +195,12 @@ impl<'a> NodeRemoval<'a> {
                 &format!("remove {} from the cluster", self.display_name()),
             )?;
         }
+
         operation.journal_start()?;
         let outcome =
             self.apply_removal(&mut operation, snapshot.state, recorded_stage, is_drained);
         operation.journal_end_as(operation.run_result(matches!(outcome, Ok(true))), &self.results);
+
         let lines = run::format_stop_reasons(&self.results);
         if !lines.is_empty() || operation.interrupt.is_requested() {
             return Err(unfinished_error(&operation, &lines.join("\n")).hint(self.cancel_hint()));
@@ -310,6 +319,7 @@ impl<'a> NodeRemoval<'a> {
                     removed from the master's list"
                 .to_owned();
         }
+
         let bytes = self
             .check_context(snapshot)
             .bytes_to_move()
@@ -386,6 +396,7 @@ impl<'a> NodeRemoval<'a> {
             )? {
                 return Ok(false);
             }
+
             if self.is_disconnected {
                 // If the chunkserver has reconnected, the master may have deleted other copies of
                 // its chunks.
@@ -405,10 +416,12 @@ impl<'a> NodeRemoval<'a> {
                 return Ok(false);
             }
         }
+
         let state = take_snapshot_quietly(operation).state;
         if !self.apply_stages(operation, &state, self.final_stages(), DepartureStage::Left)? {
             return Ok(false);
         }
+
         self.wait_until_unlisted(operation)?;
         Ok(self.remove_witness(operation)? && self.remove_jobs(operation)?)
     }
@@ -465,6 +478,7 @@ impl<'a> NodeRemoval<'a> {
                 },
             );
         }
+
         let nodes = self
             .cluster
             .names_with_role(NodeRole::Master)
@@ -516,6 +530,7 @@ impl<'a> NodeRemoval<'a> {
                  from the other nodes"
             ),
         };
+
         print_scale_result(
             operation,
             self.request,
@@ -595,6 +610,7 @@ mod tests {
         for name in ["leaving-noted", "chunkserver-config"] {
             world.plan_and_apply("node3", step_planner(name));
         }
+
         let may_end = |world: &StepFixture| {
             let mark_plan = removal
                 .plan_stages(&world.state, removal.marking_stages(), DepartureStage::Leaving)
@@ -602,6 +618,7 @@ mod tests {
             removal.ensure_no_unconfirmed_writes(&operation, &mark_plan).is_ok()
         };
         assert!(may_end(&world), "it is as the marks have left it");
+
         world.set_file("node3", HDD_CFG, "*/mnt/mfs1\n/mnt/mfs2\n", 0o640);
         assert!(!may_end(&world));
     }

@@ -54,6 +54,7 @@ pub fn unregister_chunkserver_at(
             None,
         );
     }
+
     if entries.iter().any(|s| s.connected) {
         return Err(Error::refused(format!(
             "the chunkserver at {address} is connected and has data"
@@ -63,6 +64,7 @@ pub fn unregister_chunkserver_at(
              first",
         ));
     }
+
     if let Some((reason, hint)) = find_unregister_obstacle(&master_report.chunks) {
         return Err(Error::refused(reason).hint(hint));
     }
@@ -73,11 +75,13 @@ pub fn unregister_chunkserver_at(
         ));
         return Ok(());
     }
+
     operation.confirm(
         request.change.yes,
         &format!("{address} is offline and not in the inventory: remove it from the master's list"),
     )?;
     operation.journal_start()?;
+
     let remove = ChunkserverCommand::Remove;
     let reason = entries.iter().find_map(|s| {
         match master::send_chunkserver_command(
@@ -92,6 +96,7 @@ pub fn unregister_chunkserver_at(
             Err(reason) => Some(reason),
         }
     });
+
     let failure = reason.or_else(|| {
         (!chunkservers_at(&take_snapshot_quietly(&mut operation), address).is_empty())
             .then(|| "it is still listed".to_owned())
@@ -123,6 +128,7 @@ fn find_unregister_obstacle(chunks: &ChunkMatrix) -> Option<(String, &'static st
             "bring it back online, or see which files are lost: `mfsctl file check /`",
         ));
     }
+
     let is_counting = !chunks.progress.is_settled();
     is_counting.then(|| {
         (

@@ -47,6 +47,7 @@ fn ensure_space_for_files(side: &VolumeSide, local_free_bytes: Option<u64>) -> R
              space, and run the command again",
         ),
     ];
+
     for (place, free, fix) in places {
         if let Some(free) = free.filter(|free| *free < need * 1024) {
             let free = format::format_bytes(free);
@@ -68,6 +69,7 @@ fn ensure_space_for_image(fleet: &mut Fleet, node: &str) -> Result<()> {
         "{node}: checking the space for a block image of its volume, which may read the whole \
          volume"
     ));
+
     let output = fleet.with_slot(node, |slot| {
         run_image_command(slot.transport().ok_or("the connection is lost")?, "image-space")
     });
@@ -80,6 +82,7 @@ fn ensure_space_for_image(fleet: &mut Fleet, node: &str) -> Result<()> {
                  do with a failing disk",
             )
         })?;
+
     if free >= need {
         return Ok(());
     }
@@ -135,6 +138,7 @@ mod tests {
             vec![MetadataFileSummary { name: "metadata.mfs".to_owned(), version: None, id: None }];
         let readable = VolumeSide { metadata, ..VolumeSide::default() };
         assert_eq!(choose_backup(&readable), SideBackup::Files);
+
         let change =
             ChangelogEntry { time: 1, operation: "CREATE".to_owned(), line: String::new() };
         assert_eq!(
@@ -142,6 +146,7 @@ mod tests {
             SideBackup::Files
         );
         assert_eq!(choose_backup(&VolumeSide::default()), SideBackup::Image);
+
         for reason in [
             "there is no /data/drbd/mfs on the volume",
             "the volume cannot be read: mount did not end within 60 s",

@@ -97,6 +97,7 @@ pub fn run_split_brain_resolve(
         &cluster.names_with_role(NodeRole::Master),
     )?;
     cluster.masters().into_iter().try_for_each(|master| ensure_not_rolled_back(&state, master))?;
+
     let sides = probe_both_sides(&cluster, &mut operation.fleet).map_err(Error::nothing_changed)?;
     let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
     // `sides` has the same order as the masters.
@@ -115,6 +116,7 @@ pub fn run_split_brain_resolve(
         copy: None,
         image: None,
     };
+
     match diagnosis.state {
         ReplicationDiagnosis::InSync | ReplicationDiagnosis::Resyncing => {
             ensure_not_sync_target(kept)?;
@@ -133,10 +135,12 @@ pub fn run_split_brain_resolve(
                 .hint(other.description_and_fix().1));
         }
     }
+
     if !context.is_json() || args.dry_run {
         print_sides(context, &cluster, &sides, &diagnosis);
     }
     ensure_disk_can_be_kept(kept)?;
+
     let saved_as = if args.image { SideBackup::Image } else { backup::choose_backup(discarded) };
     // A file system that needs an image may be damaged anywhere, so the blocks that changed since
     // the split are not enough to repair it.
@@ -144,6 +148,7 @@ pub fn run_split_brain_resolve(
         diagnosis.state == ReplicationDiagnosis::Unrelated || saved_as == SideBackup::Image;
     resolution.options.side_rebuild = needs_full_copy.then_some(SideRebuild { backup: saved_as });
     backup::ensure_backup_space(&mut operation.fleet, discarded, saved_as)?;
+
     let full_plan = resolution.plan_stages(&cluster, &state, &[])?;
     ensure_no_refused_or_unknown_hosts(&operation, &[&full_plan])?;
     let loss = split_brain::describe_discarded_changes(
@@ -163,6 +168,7 @@ pub fn run_split_brain_resolve(
         report::record_planned_steps(&operation.render_plan(&full_plan, false));
         return Ok(());
     }
+
     operation.confirm(args.yes, &format!("keep {}, discard {discard}", args.keep))?;
     if let Some(loss) = loss {
         operation.confirm_by_typing(
@@ -172,6 +178,7 @@ pub fn run_split_brain_resolve(
             &format!("{discard} loses: {loss}"),
         )?;
     }
+
     operation.journal_start()?;
     let outcome = resolution.save_and_discard(&mut operation, &state, &discard);
     resolution.finish_resolution(&mut operation, outcome)
@@ -275,6 +282,7 @@ fn print_resolution_plan(
              created since the split are then lost, and processes that have them open get errors."
         ));
     }
+
     if diagnosis.keep.as_ref() == Some(discard) {
         lines.push(format!("WARNING: it is recommended to keep {discard}: {}", diagnosis.reason));
     }
@@ -342,6 +350,7 @@ impl SplitBrainResolution {
                 succeeded.then(|| self.locate_image(operation, discarded_node)),
             ),
         };
+
         if let Some(Err(reason)) = secured {
             let stopped = HostStop {
                 action: Some(action.to_owned()),
@@ -350,11 +359,13 @@ impl SplitBrainResolution {
             self.results.entry(discarded_node.to_owned()).or_default().stopped = Some(stopped);
             succeeded = false;
         }
+
         if !succeeded {
             // Nothing is discarded yet, so the master that was serving can serve again.
             self.roll_back(operation, state)?;
             return Ok(false);
         }
+
         let state = operation.observe_hosts(&operation.cluster.names_with_role(NodeRole::Master));
         self.apply_stages(operation, &state, DISCARD_STAGES)
     }
@@ -389,6 +400,7 @@ impl SplitBrainResolution {
                 format::format_bytes(saved.total_bytes()),
                 local_dir.display()
             ));
+
             let check_interrupt = |_| {
                 if interrupt.is_requested() {
                     Err("stopped by the operator".to_owned())
@@ -439,6 +451,7 @@ impl SplitBrainResolution {
             );
             return Ok(());
         }
+
         report::print_message(&format!(
             "{}; doing the remaining steps of an earlier run",
             sync_state.description_and_fix().0
@@ -446,6 +459,7 @@ impl SplitBrainResolution {
         if args.dry_run {
             return change::report_dry_run(operation, &plan, false);
         }
+
         operation.journal_start()?;
         let outcome = self.apply_stages(operation, &state, POST_CONNECT_STAGES);
         self.finish_resolution(operation, outcome)
@@ -480,6 +494,7 @@ impl SplitBrainResolution {
                 here.display()
             ));
         }
+
         let image =
             self.image.as_ref().map(|(there, bytes)| json!({ "node": there, "bytes": bytes }));
         if let Some((there, bytes)) = &self.image {
@@ -489,6 +504,7 @@ impl SplitBrainResolution {
                 format::format_bytes(*bytes)
             ));
         }
+
         let went_well = outcome?;
         let looked = probe_both_sides(operation.cluster, &mut operation.fleet);
         let state = looked.as_ref().map_or(ReplicationDiagnosis::Unknown, |sides| {
@@ -534,6 +550,7 @@ impl SplitBrainResolution {
                 .hint(format!("once both masters can be reached, {again}")));
             }
         };
+
         if steps_succeeded && state == ReplicationDiagnosis::InSync {
             let kept = self.options.surviving_master.as_deref().unwrap_or_default();
             return Ok(vec![format!(
@@ -541,6 +558,7 @@ impl SplitBrainResolution {
                 operation.elapsed_seconds()
             )]);
         }
+
         let error = match operation.interrupt.is_requested() {
             true => Error::new(ErrorKind::Interrupted, "stopped by the operator").hint(again),
             false => Error::new(
@@ -559,6 +577,7 @@ impl SplitBrainResolution {
             ),
             false => error,
         };
+
         match (
             sides.iter().any(|s| s.listening && s.vip),
             sides.iter().find(|s| !s.hold.is_empty()),

@@ -29,6 +29,7 @@ pub fn find_busy_mounts(
     operation
         .fleet
         .observe_mount_holders(&client_state.keys().cloned().collect(), &mut client_state);
+
     let mut lines = Vec::new();
     for node in &cluster.nodes {
         match client_state.get(&node.name) {

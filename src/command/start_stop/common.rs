@@ -52,6 +52,7 @@ pub fn find_skipped_nodes(
     });
     let required: Vec<String> =
         required.map(|(name, reason)| format!("{name}: {reason}")).collect();
+
     if required.is_empty() {
         return Ok(unreachable.into_iter().map(|(name, _)| name.clone()).collect());
     }
@@ -129,6 +130,7 @@ pub fn finish_service_command(
         text.extend((!checks.is_empty()).then(|| {
             report::preflight::render_check_results("Checks", checks, operation.context.color)
         }));
+
         let verdict = service_command_verdict(
             operation,
             &format!("{command} {name}"),
@@ -158,6 +160,7 @@ fn service_command_verdict(
             None => stopped,
         });
     }
+
     if result == RunResult::Done {
         let done: usize = results.values().map(|r| r.done.len()).sum();
         let seconds = operation.elapsed_seconds();
@@ -166,6 +169,7 @@ fn service_command_verdict(
             n => format!("done: {title}: {n} actions in {seconds} s"),
         }]);
     }
+
     let lines =
         [vec![format!("{title}: not finished")], run::format_stop_reasons(results)].concat();
     let message = lines.join("\n") + &report::preflight::format_failed_checks(checks);
@@ -206,6 +210,7 @@ mod tests {
             .unwrap_err()
             .hints
         };
+
         assert!(
             hints(Some("the rest"), false) == ["the rest"]
                 && hints(Some("the rest"), true) == ["the rest"]

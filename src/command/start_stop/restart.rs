@@ -49,6 +49,7 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let selection = ServiceSelection::parse(&cluster, &args.what)?;
     common::validate_unsafe_flag(&selection, args.accept.as_deref())?;
+
     let (mut operation, service_checks) =
         start_operation_with_snapshot(context, &cluster, "restart", args.change.dry_run)?;
     common::find_skipped_nodes(
@@ -59,6 +60,7 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
         false,
     )?;
     common::ensure_restart_is_not_an_upgrade(&operation, &selection, &service_checks)?;
+
     let services = sort_left_stopped_first(
         list_services_to_restart(&cluster, &selection, &service_checks),
         &service_checks.report,
@@ -72,21 +74,25 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
         .iter()
         .map(|(node, role)| format!("\n{node}: {}{}", role.as_str(), note(node, *role)))
         .collect();
+
     if args.change.dry_run {
         report::record_planned_steps(&lines);
     }
     if !context.is_json() {
         report::print_message(&format!("one at a time:{lines}"));
     }
+
     ensure_each_can_stop(&mut operation, args, &selection, &services, &service_checks)?;
     if args.change.dry_run {
         return Ok(());
     }
+
     operation.confirm(
         args.change.yes,
         &format!("restart {}: {} services, one at a time", selection.name, services.len()),
     )?;
     operation.journal_start()?;
+
     let mut results = BTreeMap::<String, HostResult>::new();
     let mut checks = Vec::new();
     let mut baseline = BTreeMap::new();
@@ -106,6 +112,7 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
             break;
         }
     }
+
     let resume_hint =
         (services.len() > 1).then(|| format_resume_hint(&cluster, &selection, &services, finished));
     finish_service_command(
@@ -135,6 +142,7 @@ fn format_resume_hint(
             names.push(node);
         }
     }
+
     let would_restart_more = |name: &&str| {
         done.iter().any(|(node, _)| node == name)
             || cluster.node(name).is_some_and(|node| !node.roles.is_subset(&selection.roles))
@@ -148,6 +156,7 @@ fn format_resume_hint(
             names.join(", ")
         );
     }
+
     format!(
         "to restart only the rest: `mfsctl restart {}`; the same command would restart all of them \
          again",
@@ -172,6 +181,7 @@ fn restart_whole_cluster(context: &CommandContext, args: &RestartArgs) -> Result
         report::record_planned_steps(steps);
         return Ok(());
     }
+
     let change = ChangeOptions { dry_run: false, yes: true };
     start::run_start(
         context,
@@ -284,6 +294,7 @@ fn ensure_each_can_stop(
             &plan,
             false,
         );
+
         stop::ensure_safe_to_stop(
             operation.context,
             ServiceCommand::Restart,
@@ -315,6 +326,7 @@ fn restart_service(
     if let Some(stopping) = &mut options.stop {
         stopping.is_restart = true;
     }
+
     let job = PlaybookJob::new(
         "stop",
         operation.cluster,
@@ -323,6 +335,7 @@ fn restart_service(
         snapshot.state,
     )?;
     let mut result = operation.converge(job)?.remove(node).unwrap_or_default();
+
     // Start the service even if stopping it failed or the operator has interrupted, so that it is
     // not left down.
     let saved_interrupt = std::mem::take(&mut operation.interrupt);
@@ -334,11 +347,13 @@ fn restart_service(
         RunOptions::default(),
         current.state,
     );
+
     let started = job.and_then(|job| operation.converge(job));
     operation.interrupt = saved_interrupt;
     let started = started?.remove(node).unwrap_or_default();
     result.done.extend(started.done);
     result.stopped = result.stopped.or(started.stopped);
+
     let checks = if result.stopped.is_none() {
         start::wait_until_started(operation, &selection)?
     } else {
@@ -433,6 +448,7 @@ fn wait_until_safe_to_stop(
         let is_stopped = is_service_stopped(&snapshot.report, node, role);
         let role_baseline =
             baseline.entry(role).or_insert_with(|| baseline_blockers(&assessment, is_stopped));
+
         if is_stopped || can_proceed(&assessment, args.accept.is_some(), role_baseline) {
             return Ok(snapshot);
         }
@@ -448,6 +464,7 @@ fn wait_until_safe_to_stop(
             );
             return Err(Error::new(ErrorKind::Incomplete, message));
         }
+
         operation.monitor.show_waiting(&format!("{node} can be stopped safely"), &lines.join("; "));
         thread::sleep(Duration::from_secs(2));
     }
@@ -530,6 +547,7 @@ mod tests {
             (order(&report), services_to_check_first(&all, &report).len()),
             (vec!["node3".to_owned(), "node4".to_owned(), "node5".to_owned()], 3)
         );
+
         report.node_mut("node4").chunkserver_running = Some(false);
         report.master_report_mut().chunkservers[1].connected = false;
         report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::Temporary(None);
@@ -538,6 +556,7 @@ mod tests {
             ("node3", 3),
             "`mfsctl stop` leaves no mark"
         );
+
         report
             .node_mut("node4")
             .local
@@ -549,6 +568,7 @@ mod tests {
             (order(&report), services_to_check_first(&all, &report).len()),
             (vec!["node4".to_owned(), "node3".to_owned(), "node5".to_owned()], 0)
         );
+
         report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::On;
         assert_eq!(
             (order(&report)[0].as_str(), services_to_check_first(&all, &report).len()),
@@ -573,6 +593,7 @@ mod tests {
                 finished,
             )
         };
+
         let servers = ["node3", "node4", "node5"];
         assert!(
             hint(&["chunkservers"], &servers, NodeRole::Chunkserver, 1)
@@ -582,12 +603,14 @@ mod tests {
             hint(&["chunkservers"], &servers, NodeRole::Chunkserver, 3),
             "all were restarted"
         );
+
         // Naming the node would restart mfsmaster there too.
         let loggers = hint(&["metaloggers"], &["node1", "node2"], NodeRole::Metalogger, 1);
         assert!(
             loggers.starts_with("not restarted yet: node2;") && !loggers.contains('`'),
             "{loggers}"
         );
+
         // Each node has two services, and the first of each has been restarted.
         let services = [
             ("node1", NodeRole::Metalogger),
@@ -634,6 +657,7 @@ mod tests {
                 impact: StopImpact::default(),
             }
         };
+
         let dead = blocked_by(CheckName::OtherChunkservers, "not connected: d");
         let more = blocked_by(CheckName::OtherChunkservers, "not connected: a, d");
         let baseline = transient_blockers(&dead);
@@ -642,6 +666,7 @@ mod tests {
                 && !can_proceed(&more, true, &baseline)
                 && !can_proceed(&dead, false, &baseline)
         );
+
         let chunks = |endangered: u32, under_goal: u32| {
             let at_risk = format!("0 missing, {endangered} endangered");
             let mut assessment =
@@ -655,6 +680,7 @@ mod tests {
                 && !can_proceed(&lacking, true, &baseline_blockers(&lacking, true)),
             "its start heals them"
         );
+
         let proceeds =
             |assessment| can_proceed(&assessment, true, &baseline_blockers(&lacking, false));
         assert!(proceeds(chunks(0, 12)), "clients go on writing");
@@ -662,6 +688,7 @@ mod tests {
             !proceeds(chunks(1, 9))
                 && !proceeds(blocked_by(CheckName::Chunks, "the master is still counting chunks"))
         );
+
         let single = blocked_by(CheckName::ChunksLost, "1 to 3 chunks");
         assert!(can_proceed(&single, true, &baseline) && !can_proceed(&single, false, &baseline));
         assert!(

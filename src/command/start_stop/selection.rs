@@ -40,6 +40,7 @@ impl ServiceSelection {
                 name: cluster.name.clone(),
             });
         }
+
         let name = names.join(",");
         if roles.is_empty() {
             let nodes = select_nodes(cluster, &name)?;
@@ -52,6 +53,7 @@ impl ServiceSelection {
             ))
             .hint("name roles or nodes, not both in one command"));
         }
+
         let nodes = cluster
             .nodes
             .iter()

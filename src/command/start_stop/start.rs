@@ -50,6 +50,7 @@ pub fn run_start(context: &CommandContext, args: &StartArgs) -> Result<()> {
         &snapshot.state,
         args.skip_unreachable,
     )?;
+
     excluded_nodes.extend(find_removed_nodes(&cluster, &selection, &snapshot.state)?);
     let options =
         RunOptions { allow_new_release: !args.accept.is_empty(), ..RunOptions::default() };
@@ -60,6 +61,7 @@ pub fn run_start(context: &CommandContext, args: &StartArgs) -> Result<()> {
         options,
         snapshot.state,
     )?;
+
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }

@@ -83,6 +83,7 @@ pub fn stop_services(
         &snapshot.state,
         args.skip_unreachable,
     )?;
+
     if command == ServiceCommand::Restart {
         common::ensure_restart_is_not_an_upgrade(&operation, &selection, &snapshot)?;
     }
@@ -94,6 +95,7 @@ pub fn stop_services(
         options,
         snapshot.state.clone(),
     )?;
+
     let blockers = collect_stop_blockers(
         &mut operation,
         &playbook,
@@ -116,10 +118,12 @@ pub fn stop_services(
         };
         change::print_preview(&operation, preflight, &job.plan, false, document);
     }
+
     ensure_safe_to_stop(context, command, args.accept.as_deref(), &selection, &blockers)?;
     if args.change.dry_run {
         return Ok(());
     }
+
     let master_stop = direction_if_master_stops(&cluster, &snapshot, &job.plan);
     let question = format!("stop {}: {} actions", selection.name, job.plan.len());
     let results =
@@ -166,6 +170,7 @@ pub fn collect_stop_blockers(
     if plan.is_empty() {
         return blockers;
     }
+
     let master_stop = direction_if_master_stops(cluster, snapshot, plan);
     if let Some(direction) = master_stop {
         blockers.preflight = direction.run_preflight_checks(&playbook.gates, snapshot);
@@ -183,6 +188,7 @@ pub fn collect_stop_blockers(
         // The users of a mount are determined on the client itself, below.
         blockers.assessment = Some(assessment.without_check(CheckName::Clients));
     }
+
     if selection.roles.contains(&NodeRole::Client) && !lazy {
         blockers.busy_mounts = find_busy_mounts(operation, &selection.nodes, &snapshot.state);
     }
@@ -207,6 +213,7 @@ pub fn ensure_safe_to_stop(
             error.hint(format!("first switch over with `mfsctl switchover`; then stop {active}"))
         );
     }
+
     if !blockers.busy_mounts.is_empty() {
         let message = format!("mounts are in use\n{}", blockers.busy_mounts.join("\n"));
         return Err(Error::refused(message).hint(match command {
@@ -217,6 +224,7 @@ pub fn ensure_safe_to_stop(
             _ => "stop these processes, or detach the mounts with --lazy",
         }));
     }
+
     let failed_preflight = blockers.preflight.iter().filter(|g| !g.passed);
     let failed: Vec<&CheckResult> = failed_preflight
         .chain(blockers.assessment.iter().flat_map(StopAssessment::failed_checks))
@@ -224,6 +232,7 @@ pub fn ensure_safe_to_stop(
     if failed.is_empty() {
         return Ok(());
     }
+
     let lines: String = failed.iter().map(|check| format!("\n{check}")).collect();
     if unsafe_value.is_some() {
         report::print_message(&format!("continuing although it is not safe:{lines}"));
@@ -234,6 +243,7 @@ pub fn ensure_safe_to_stop(
             report::ok_to_stop::render_stop_assessment(assessment, context.color).trim_end(),
         );
     }
+
     let error = failed
         .iter()
         .fold(Error::refused(lines), |error, a| error.hint(format!("{}: {}", a.name, a.fix)));

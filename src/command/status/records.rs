@@ -30,6 +30,7 @@ pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
         }
         Err(reason) => records.backup_location = reason,
     }
+
     let has_both = |runs: &[RecordedRun]| {
         run_ends_newest_first(runs, &report.cluster).any(|end| end.timings.is_some())
             && run_ends_newest_first(runs, &report.cluster).any(|end| end.drill.is_some())
@@ -48,11 +49,13 @@ pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
         // This error is already recorded above, because the history is in the same state directory.
         Err(_) => {}
     }
+
     for node in report.with_role(NodeRole::Master).filter(|n| n.reachable) {
         records.switchover_sources.push(node.name.clone());
         switchovers.extend(node.switchover.clone());
         drills.extend(node.drill.clone());
     }
+
     records.switchover =
         switchovers.into_iter().max_by_key(|s| s.time.parse::<jiff::Timestamp>().ok());
     records.drill = drills.into_iter().max_by_key(|d| d.time.parse::<jiff::Timestamp>().ok());
@@ -102,6 +105,7 @@ mod tests {
             command: text("x"),
             version: text("0"),
         };
+
         let changed = RunEnd { timings: None, ..switchover_end_record("t", "node2") };
         let runs = [Some(switchover_end_record("t", "node2")), Some(changed), None]
             .map(|end| RecordedRun { begin: begin.clone(), end });

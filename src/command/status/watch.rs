@@ -37,6 +37,7 @@ pub fn run_status_watch(context: &CommandContext, interval_seconds: u16) -> Resu
         watch::DashboardModel::new(Arc::clone(&cluster), interval_seconds, unix_time_now());
     let (sender, messages) = mpsc::channel();
     report::print_message(&format!("asking {} nodes", cluster.nodes.len()));
+
     let pollers = PollerPool::start(
         &cluster,
         Arc::new(connector),
@@ -99,10 +100,12 @@ fn run_dashboard_loop(
             );
             records_loaded_at = Some(Instant::now());
         }
+
         for message in messages.try_iter() {
             watch::update_dashboard(model, message);
             needs_redraw = true;
         }
+
         watch::update_dashboard(model, watch::DashboardMessage::Clock(unix_time_now()));
         // Redraw every second, because the clock and the displayed ages advance.
         if needs_redraw || model.now as i64 != drawn_second {
@@ -110,6 +113,7 @@ fn run_dashboard_loop(
             terminal.draw(|frame| watch::draw_dashboard(frame, model, color))?;
             needs_redraw = false;
         }
+
         let Some(event) = screen::poll_terminal_event()? else { continue };
         needs_redraw = true;
         let message = match event {

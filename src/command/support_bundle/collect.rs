@@ -80,6 +80,7 @@ fn collect_from_node(
         Ok(facts) => node_data.facts = Some(facts.clone()),
         Err(reason) => node_data.missing.push(("facts".to_owned(), reason.clone())),
     }
+
     let log_sources = log_sources(cluster, node);
     let log_query = log::LogQuery {
         sources: &log_sources,

@@ -57,6 +57,7 @@ pub fn write_support_bundle(
             }
         }
     }
+
     writer.add_logs(collected)?;
     writer.bundle.finish()
 }
@@ -98,6 +99,7 @@ impl SupportBundleWriter<'_> {
             "status.txt",
             &render_status(&collected.report, &findings, false, Some(STATUS_TEXT_WIDTH), true),
         )?;
+
         let inventory = self.to_redacted_json(self.cluster);
         let note = "# The inventory as mfsctl understands it, defaults filled in, secrets \
                     masked.\n";
@@ -105,6 +107,7 @@ impl SupportBundleWriter<'_> {
             "inventory.yaml",
             &format!("{note}{}", serde_yaml::to_string(&inventory).unwrap_or_default()),
         )?;
+
         let about = format!(
             "mfsctl {}\n{} on {}\n",
             env!("CARGO_PKG_VERSION"),
@@ -147,6 +150,7 @@ impl SupportBundleWriter<'_> {
                 &format!("{}\n# exit status {}\n", output.text, output.status),
             )?;
         }
+
         let mut written = Vec::new();
         let configuration = node_data
             .details
@@ -157,6 +161,7 @@ impl SupportBundleWriter<'_> {
             self.add_node_file(&node_dir, &path, &content)?;
             written.push(path);
         }
+
         let managed = node_data.facts.iter().flat_map(|f| f.files.iter());
         for (path, fact) in managed.filter(|(path, _)| !written.contains(path)) {
             if let FileFact::Regular { content, .. } = fact {
@@ -170,6 +175,7 @@ impl SupportBundleWriter<'_> {
         {
             self.add_redacted_text(&format!("{node_dir}/{probe_name}.txt"), &output.text)?;
         }
+
         for (item, reason) in &node_data.missing {
             self.record_missing(name, item, reason);
         }
@@ -214,6 +220,7 @@ impl SupportBundleWriter<'_> {
             self.add_masked_text(&format!("nodes/{name}/log.jsonl"), &text)?;
             all.extend(log.lines.iter().map(|line| (name.as_str(), line)));
         }
+
         all.sort_by_key(|(_, line)| line.time);
         let text: String = all.iter().map(|(name, line)| plain.format_line(name, line)).collect();
         self.add_masked_text(
@@ -248,6 +255,7 @@ mod tests {
         cluster.ha.witness_secret = Secret::new("witness/secret+42");
         cluster.nodes[0].ssh.password = Some(Secret::new("ssh-login-pw"));
         cluster.nodes[0].ssh.sudo_password = Some(Secret::new("sudo \\ pw"));
+
         let text = |t: &str| t.to_owned();
         cluster.notify = NotifyConfig {
             heartbeat: Some(Secret::new("https://monitor.example.com/heartbeat-key")),
@@ -282,6 +290,7 @@ mod tests {
              HOOK_SECRET='https://u:p@old.example.com/oldpath'\n",
         );
         all.push_str("EARLIER_SECRETS='sealed-1 sealed-2'\n");
+
         let message: String = secrets.join(" / ")
             + " drbdsetup net-options --shared-secret=unknown1 auth_pass unknown2";
         let lines = serde_json::json!({
@@ -326,6 +335,7 @@ mod tests {
         let secrets: Vec<String> =
             cluster.secrets().iter().map(|s| s.expose().to_owned()).collect();
         assert!(secrets.len() >= 10, "{}", secrets.len());
+
         for node in &cluster.nodes {
             fake.host(&node.name).set_default_reply(reply_leaking_secrets(&secrets));
         }
@@ -333,6 +343,7 @@ mod tests {
             node: "node5".into(),
             reason: "no route to host".into(),
         }));
+
         let collected = collect_support_data(&cluster, Fleet::new(&cluster, &fake, 4), 0, 100);
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("b.tar.gz");
@@ -350,6 +361,7 @@ mod tests {
             "hook-path",
             "header-value-7",
         ];
+
         for (name, text) in &files {
             for secret in
                 secrets.iter().map(String::as_str).chain(unknown).chain(["sealed-1", "sealed-2"])
@@ -362,6 +374,7 @@ mod tests {
                 );
             }
         }
+
         for expected in [
             "root/status.json",
             "root/findings.json",
@@ -381,11 +394,13 @@ mod tests {
                 files.keys().collect::<Vec<_>>()
             );
         }
+
         assert!(
             !files.contains_key("root/nodes/node1/facts/files.txt"),
             "whole files, secrets and all"
         );
         assert!(!files.keys().any(|f| f.starts_with("root/nodes/node5/")));
+
         let dead: Vec<_> = contents.missing.iter().filter(|m| m.node == "node5").collect();
         assert!(
             dead.len() == 1
@@ -397,6 +412,7 @@ mod tests {
             contents.missing.iter().any(|m| m.node == "node1" && m.item == "facts"),
             "answers that make no sense are there, and told"
         );
+
         // The structured files can be parsed, and the manifest matches the content.
         for name in ["root/status.json", "root/findings.json", "root/MANIFEST.json"] {
             serde_json::from_str::<serde_json::Value>(&files[name]).unwrap();
@@ -404,10 +420,12 @@ mod tests {
         for line in files["root/nodes/node3/log.jsonl"].lines() {
             assert_eq!(serde_json::from_str::<serde_json::Value>(line).unwrap()["node"], "node3");
         }
+
         let inventory: serde_yaml::Value =
             serde_yaml::from_str(&files["root/inventory.yaml"]).unwrap();
         assert_eq!(inventory["name"], "reference");
         assert_eq!(inventory["notify"]["smtp"][0]["host"], "mail.example.com");
+
         for entry in &contents.files {
             assert_eq!(
                 files[&format!("root/{}", entry.path)].len() as u64,

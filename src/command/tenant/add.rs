@@ -127,6 +127,7 @@ impl TenantAddArgs {
             ("options", &self.options),
             ("mount", &self.mount),
         ];
+
         lines.extend(text.iter().filter_map(|(key, value)| {
             value.as_ref().map(|v| format!("{key}: {}", format_yaml_scalar(v)))
         }));
@@ -167,6 +168,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
             Some(draft::draft_with_tenant(context, &old, &args.name, &fields, args.no_password)?)
         }
     };
+
     let initial_cluster = draft.as_ref().map_or(&old, |d| &d.cluster).clone();
     let tenant = initial_cluster
         .tenant(&args.name)
@@ -177,9 +179,11 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
         "tenant add",
         args.change.dry_run,
     )?;
+
     observe::require_master_report(&snapshot.report)?;
     let rows = clients::compare_client_mounts(&initial_cluster, &snapshot.report, &snapshot.state);
     ensure_password_cuts_off_no_client(&initial_cluster, tenant, &snapshot, &rows)?;
+
     // Keep the permissions of an existing directory: programs that use it as non-root users would
     // get errors at once if they changed.
     if let Some(draft) = draft.as_mut().filter(|_| args.mode.is_none())
@@ -190,11 +194,13 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     {
         draft.set_mode(&args.name, found.unwrap_or(tenant.mode))?;
     }
+
     let cluster = draft.as_ref().map_or(&old, |d| &d.cluster);
     let tenant = cluster.tenant(&args.name).unwrap_or(tenant);
     let is_directory_observed =
         snapshot.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
     let mode = expected_directory_mode(cluster, &snapshot.state, tenant);
+
     // A failed query is ignored: without access to the master, the directory could not be created
     // either.
     if !is_directory_observed
@@ -205,6 +211,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     {
         distrust_stamp(&mut snapshot.state, tenant);
     }
+
     let job = PlaybookJob::new(
         "provision",
         cluster,
@@ -226,6 +233,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
             draft.lines.join("\n    ")
         ));
     }
+
     if tenant.quota.is_some()
         && let Ok(found) =
             files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
@@ -235,10 +243,12 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     {
         report::print_message(&warning);
     }
+
     if args.change.dry_run {
         return change::report_dry_run(&operation, plan, true);
     }
     change::ensure_no_refusal(&operation, plan)?;
+
     let has_changes = draft.is_some() || !plan.is_empty();
     if has_changes {
         change::confirm_plan(
@@ -249,6 +259,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
             &change::format_plan_size(plan),
         )?;
     }
+
     if let Some(draft) = &draft {
         draft.write_files()?;
     }
@@ -261,6 +272,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
             .map(|r| format!("{}: {}", r.host_label(), r.failure_reason()))
             .collect()
     };
+
     let succeeded = run::all_succeeded(&results);
     let rows = if has_changes && succeeded {
         wait_for_mounts(&mut operation, |rows| unhealthy_mounts(rows).is_empty())
@@ -427,6 +439,7 @@ mod tests {
             links: 2,
             length: 0,
         };
+
         let is_match = |owner: &str, policy: StoragePolicy| {
             let tenant = Tenant {
                 owner: Some(owner.into()),
@@ -440,6 +453,7 @@ mod tests {
                 &tenant_dir_from_attributes(&tenant, &attr, Some(policy)),
             )
         };
+
         assert!(
             is_match("1000:100", StoragePolicy::Goal(2))
                 && is_match("1000", StoragePolicy::Class("2CP".into()))

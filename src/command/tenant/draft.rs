@@ -110,6 +110,7 @@ pub fn draft_with_tenant(
         lines_to_validate.push(format!("password: {}", format_yaml_scalar(&password)));
         (file, password)
     });
+
     let edit_error = |e: TenantEditError| manual_edit_error(&path, &e, &lines);
     let draft = edit::add_tenant(&text, &lines_to_validate).map_err(edit_error)?;
     let flag = |d: &Diagnostic| flag_for_diagnostic(d, &path, &draft, &lines_to_validate);
@@ -122,6 +123,7 @@ pub fn draft_with_tenant(
     let text = edit::add_tenant(&before, &lines).map_err(edit_error)?;
     let tenant =
         cluster.tenant(name).ok_or_else(|| manual_edit_error(&path, &TenantEditError, &lines))?;
+
     if !clusters_are_equal(&cluster.without_tenant(tenant, false), old) {
         return Err(Error::input(format!(
             "{}: adding {name} would change more than the tenant",
@@ -133,6 +135,7 @@ pub fn draft_with_tenant(
              `clients: {mounts: [/mnt/mfs]}` first",
         ));
     }
+
     // The warnings of the old inventory were already printed when it was loaded.
     warnings.iter().filter(|w| !old_warnings.contains(&w.message)).for_each(|w| match flag(w) {
         Some(flag) => {
@@ -187,6 +190,7 @@ pub fn inventory_without_tenant(
     let text = edit::remove_tenant(&text, name).map_err(edit_error)?;
     let cluster = load_draft(context, &path, text.clone())?.cluster;
     let expected = old.tenant(name).map(|t| old.without_tenant(t, false));
+
     if !expected.is_some_and(|e| clusters_are_equal(&e, &cluster)) {
         return Err(Error::input(format!(
             "{}: removing {name} would change more than the tenant",
@@ -209,6 +213,7 @@ pub fn remove_tenant_from_inventory(context: &CommandContext, name: &str) -> Res
     if current.tenant(name).is_none() {
         return Ok(());
     }
+
     let (path, text) = inventory_without_tenant(context, &current, name)?;
     replace_inventory(&path, &text)?;
     if let Some(file) =
@@ -318,6 +323,7 @@ mod tests {
                     172.16.1.43, roles: [chunkserver]}\n  cl: {address: 172.16.1.11, roles: \
                     [client]}\n";
         fs::write(&path, text).unwrap();
+
         let argv =
             ["mfsctl", "-i", &path.display().to_string(), "tenant", "list"].map(str::to_owned);
         CommandContext::new(Cli::parse_from(argv).global)
@@ -334,6 +340,7 @@ mod tests {
             .unwrap()
             .write_files()
             .unwrap();
+
         let now = context.load_cluster().unwrap();
         let found = |goal: &str, no_password: bool| {
             has_identical_tenant(&context, &now, "shop", &fields(goal), no_password).unwrap()
@@ -379,6 +386,7 @@ mod tests {
         fs::write(&path, "old").unwrap();
         chown(&path, Some(1), Some(2))
             .expect("this test needs root, to change the owner of a file");
+
         let cluster = crate::step::testing::reference_cluster();
         let secret = Some((file.clone(), "secret".to_owned()));
         let draft = TenantDraft {
@@ -389,12 +397,14 @@ mod tests {
             lines: Vec::new(),
             password_file: secret,
         };
+
         fs::write(&draft.path, "a colleague's").unwrap();
         assert!(
             draft.write_files().is_err()
                 && !file.exists()
                 && fs::read_to_string(&draft.path).unwrap() == "a colleague's"
         );
+
         fs::write(&draft.path, "old").unwrap();
         draft.write_files().unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "secret\n");

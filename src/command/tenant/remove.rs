@@ -74,6 +74,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
         .nothing_changed()
         .hint(known));
     };
+
     if let Some(snapshot) = old
         .jobs
         .iter()
@@ -84,12 +85,14 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
             "remove that entry from `jobs.snapshots` in the inventory, and run `mfsctl provision`",
         ));
     }
+
     // Fail now if the entry could not be removed from the inventory at the end.
     draft::inventory_without_tenant(context, &old, &args.name)?;
     let cluster = old.without_tenant(&tenant, true);
     let (mut operation, snapshot) =
         observe::start_operation_with_snapshot(context, &cluster, "tenant remove", args.dry_run)?;
     observe::require_master_report(&snapshot.report)?;
+
     let nodes: BTreeSet<String> = tenant.clients.iter().cloned().collect();
     let rows = clients::compare_client_mounts(&old, &snapshot.report, &snapshot.state);
     // Clients that another export admits keep their access, unless the directory is deleted.
@@ -102,6 +105,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
         return Err(Error::refused(message)
             .hint("first unmount them (`mfsctl client umount NODE --path PATH`)"));
     }
+
     let mut state = snapshot.state;
     operation.fleet.observe_mount_holders(&nodes, &mut state);
     let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&cluster, &tenant), &[]);
@@ -119,6 +123,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
         &scope,
         &options,
     )?;
+
     if args.dry_run {
         return change::report_dry_run(&operation, &plan, false);
     }
@@ -126,6 +131,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     report::print_message(&operation.render_plan(&plan, false));
     confirm_tenant_removal(&mut operation, args, &tenant)?;
     operation.journal_start()?;
+
     let mut results = operation.run_plan(&plan);
     if run::all_succeeded(&results) && !operation.interrupt.is_requested() {
         // Verify the result without the deletion step, whose effect cannot be observed.
@@ -141,6 +147,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
             )?)?,
         );
     }
+
     let succeeded = run::all_succeeded(&results) && !operation.interrupt.is_requested();
     let is_tenant_mount = |node: &str, path: &str| {
         path == tenant.mount && tenant.clients.iter().any(|client| client == node)
@@ -152,11 +159,13 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     } else {
         Vec::new()
     };
+
     if succeeded {
         // This rereads the inventory: the removal may take an hour, during which others may edit
         // it.
         draft::remove_tenant_from_inventory(context, &args.name)?;
     }
+
     outcome::finish_convergence(&mut operation, &results, "already cleaned up")?;
     report::print_message(&match options.tenant_directory_to_delete {
         Some(folder) => {

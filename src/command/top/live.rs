@@ -33,6 +33,7 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
         cluster.nodes.len(),
         args.interval
     ));
+
     let (usage_sender, usage_receiver) = mpsc::channel::<ClusterUsage>();
     let (effect_sender, effect_receiver) = mpsc::channel();
     // This thread is never joined, so that a hanging node does not keep the operator waiting.
@@ -56,6 +57,7 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
             }
         }
     };
+
     thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}top")).spawn(poll_loop).map_err(
         |e| Error::failed(format!("cannot start the thread that queries the nodes: {e}")),
     )?;

@@ -98,6 +98,7 @@ pub fn create_missing_directories(
     for directory in directories.keys() {
         levels.entry(directory.iter().filter(|b| **b == b'/').count()).or_default().push(directory);
     }
+
     let mut created_dirs = CreatedDirectories::new();
     for level in levels.into_values() {
         let level: Vec<_> = level
@@ -110,6 +111,7 @@ pub fn create_missing_directories(
             level.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
         let found = files.lookup_children(&names)?;
         let mut missing = Vec::new();
+
         for ((directory, place), entry) in level.iter().zip(found) {
             match entry {
                 Ok(DirectoryEntry { inode, attr, .. }) if attr.is_directory() => {
@@ -125,6 +127,7 @@ pub fn create_missing_directories(
                 _ => {}
             }
         }
+
         let requests: Vec<(Inode, &[u8], InodeAttributes)> = missing
             .iter()
             .map(|(_, (parent, template, name))| (*parent, *name, *template))
@@ -143,6 +146,7 @@ pub fn create_missing_directories(
                 Err(_) => {}
             }
         }
+
         let names: Vec<(Inode, &[u8])> =
             created_by_others.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
         for ((directory, (_, template, _)), entry) in

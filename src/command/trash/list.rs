@@ -71,6 +71,7 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
         files::print_path_list_json(&cluster.name, "files", list);
         return Ok(());
     }
+
     // Print on a separate thread: a pager blocks the output, and the master disconnects clients
     // that are idle meanwhile.
     let (row_sender, row_receiver) = mpsc::channel::<String>();
@@ -84,6 +85,7 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
             Err(_) => ControlFlow::Break(()),
         }
     });
+
     drop(row_sender);
     // A reader that stops early, such as `head`, is not a failure.
     let printed_all = printer.join().unwrap_or(false);
@@ -112,6 +114,7 @@ pub fn run_sustained_list(context: &CommandContext) -> Result<()> {
                 files.list_sessions()?,
             ))
         })?;
+
     let clients: BTreeMap<u32, String> =
         sessions.iter().map(|s| (s.id, format!("{}:{}", s.address, s.mount_point))).collect();
     let mut rows: Vec<(Vec<u8>, u64, u32, Vec<String>)> = Vec::new();
@@ -130,6 +133,7 @@ pub fn run_sustained_list(context: &CommandContext) -> Result<()> {
             .collect();
         rows.push((path, attr.length, file.0, holders));
     }
+
     rows.sort();
     if context.is_json() {
         let list = rows.iter().map(|(path, length, inode, holders)| {

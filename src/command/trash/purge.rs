@@ -96,6 +96,7 @@ pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Resul
             .nothing_changed_as_hint()
             .hint(format!("write {time}d for days, {time}h for hours or {time}s for seconds")));
     }
+
     let age = unit::parse_trashtime(&args.older_than).ok_or_else(|| {
         Error::input(format!("--older-than {}: not a time", args.older_than))
             .hint("write 36h, 7d or 2w")
@@ -143,6 +144,7 @@ fn confirm_and_purge(
         }
         return Ok(false);
     }
+
     for pick in matches.iter().take(10) {
         report::print_message(&format!("  {}", path::display_path(&pick.file.path)));
     }
@@ -152,6 +154,7 @@ fn confirm_and_purge(
             format::format_number(matches.len() as u64 - 10)
         ));
     }
+
     files::confirm_file_change(
         &mut operation,
         yes,
@@ -160,6 +163,7 @@ fn confirm_and_purge(
             files::format_file_total(matches.len(), total_length(&matches))
         ),
     )?;
+
     let result = purge_files(&mut operation, &matches);
     let (purged, failed) = files::finish_file_change(&mut operation, result)?;
     if context.is_json() {
@@ -187,6 +191,7 @@ fn confirm_and_purge(
             report::print_message(SPACE_RECLAIM_NOTE);
         }
     }
+
     if failed.is_empty() {
         return Ok(true);
     }
@@ -222,6 +227,7 @@ fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Resu
                 return Err(Error::new(ErrorKind::Interrupted, message)
                     .hint("the rest is still in the trash"));
             }
+
             let inodes: Vec<Inode> = batch.iter().map(|p| p.file.inode).collect();
             for (pick, result) in batch.iter().zip(files.purge_from_trash(&inodes)?) {
                 match result {
@@ -231,6 +237,7 @@ fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Resu
                     Err(status) => failed.push((pick.file.path.clone(), status)),
                 }
             }
+
             let so_far = purged.0 + failed.len();
             files::show_file_progress(
                 monitor,

@@ -102,6 +102,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
     let to = args.to.as_ref().map(files::parse_path).transpose()?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
+
     // `--since` is not part of the key: it is relative to now, so the operator extends it when
     // repeating the command.
     let command = format!("{:?}", (&cluster.name, &args.patterns, &args.to, &args.window.until));
@@ -113,6 +114,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
     let (matches, older) = trash::partition_newest(found, |file| {
         interrupted.as_ref().is_some_and(|b| b.is_older_version(file))
     });
+
     if matches.is_empty() && older.is_empty() {
         return Err(no_match_error(&args.window));
     }
@@ -127,6 +129,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
                 })?
             }
         };
+
     let mut restores = plan_file_restores(&matches, to.as_deref(), into);
     let spread_warning = if local_window.since.is_none() {
         deletion_spread_warning(&matches, &Zoned::now())
@@ -139,6 +142,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
              old ones did",
         );
     }
+
     if args.dry_run {
         print_restore_dry_run(context, &cluster.name, &restores, older.len());
         spread_warning
@@ -146,6 +150,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
             .for_each(|warning| report::print_message(&format!("note: {warning}")));
         return Ok(());
     }
+
     if let Some(warning) = spread_warning {
         if args.yes || context.is_json() || !std::io::stdin().is_terminal() {
             report::print_message(&format!("note: {warning}"));
@@ -153,16 +158,19 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
             operation.confirm(false, &warning)?;
         }
     }
+
     operation.journal_start()?;
     let result = TrashRestoreState::new(into, &matches, &older)
         .save(&state_file)
         .and_then(|()| restore_files(&mut operation, &mut restores));
+
     // Keep the state file while any file is not restored. Otherwise a rerun would take the older
     // versions of the restored files for the newest.
     if result.is_ok() && restores.iter().all(|item| item.failure.is_none()) {
         // A failure is harmless: a leftover file affects only the same command, and only for a day.
         let _ = std::fs::remove_file(&state_file);
     }
+
     let created_dirs = files::finish_file_change(&mut operation, result)?;
     let reported =
         report_restored_files(context, &cluster.name, &restores, created_dirs.len(), older.len());
@@ -278,6 +286,7 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
                 return Err(Error::new(ErrorKind::Interrupted, message)
                     .hint("run the same command again: the rest is still in the trash"));
             }
+
             undelete_batch(files, batch)?;
             detect_concurrent_restores(files, batch)?;
             done += batch.iter().filter(|m| m.failure.is_none()).count() as u64;
@@ -305,6 +314,7 @@ fn undelete_batch(files: &mut FileSystemSession, restores: &mut [FileRestore]) -
                 item.destination = trash::alternative_restore_path(planned_path, attempt)
             });
         }
+
         let requests: Vec<_> = pending
             .iter()
             .map(|(_, item)| {
@@ -316,6 +326,7 @@ fn undelete_batch(files: &mut FileSystemSession, restores: &mut [FileRestore]) -
             item.is_renamed = attempt > 0 && result.is_ok();
             item.failure = result.err();
         }
+
         pending.retain(|(_, item)| item.failure == Some(MasterStatus::EEXIST));
         if pending.is_empty() {
             break;
@@ -362,11 +373,13 @@ fn print_restore_dry_run(
         }));
         return;
     }
+
     let (restorable, too_long): (Vec<&FileRestore>, Vec<&FileRestore>) =
         restores.iter().partition(|m| m.failure.is_none());
     if !files::stream_lines(&restorable, |item| format_restore_line(item)) {
         return;
     }
+
     let amount = |some: &[&FileRestore]| {
         files::format_file_total(some.len(), some.iter().map(|m| m.file.attr.length).sum())
     };
@@ -429,6 +442,7 @@ fn report_restored_files(
             "{} restored, {folders} directories created",
             files::format_file_total(back.len(), bytes)
         ));
+
         let beside: Vec<&FileRestore> = restores.iter().filter(|m| m.is_renamed).collect();
         beside
             .iter()
@@ -440,6 +454,7 @@ fn report_restored_files(
                 "  … and {more} more: on a client, `find -name '*.restored*'` lists them"
             ));
         }
+
         if older > 0 {
             report::print_message(&format!(
                 "{older} older files with the same paths are still in the trash: `mfsctl trash \
@@ -447,6 +462,7 @@ fn report_restored_files(
             ));
         }
     }
+
     if failed.is_empty() {
         return Ok(());
     }
@@ -460,6 +476,7 @@ fn report_restored_files(
             m.failure.map(|s| format!("  {}: {}", path::display_path(&m.file.path), why(s)))
         })
         .collect();
+
     let message = format!(
         "{} files were not restored:\n{}",
         format::format_number(failed.len() as u64),
@@ -543,6 +560,7 @@ mod tests {
             (419, answer(5, &entry(9))),
             (411, answer(6, &directory)),
         ]);
+
         let directories = find_needed_directories(
             [(&b"/a/b/file"[..], deleted_file(b"", 0).file.attr)].into_iter(),
         );
@@ -638,6 +656,7 @@ mod tests {
             is_renamed: false,
             failure: Some(failed),
         };
+
         let mut restores =
             [(&a, MasterStatus::EEXIST), (&b, MasterStatus::ENOENT), (&c, MasterStatus::ENOENT)]
                 .map(item);

@@ -104,11 +104,13 @@ mod tests {
         let path = dir.path().join("x");
         let state = TrashRestoreState { into: true, until: 20, older: BTreeSet::from([1]) };
         assert_eq!(TrashRestoreState::load(&path), None);
+
         state.save(&path).unwrap();
         assert_eq!(TrashRestoreState::load(&path), Some(state));
         let file = fs::File::options().write(true).open(&path).unwrap();
         file.set_modified(std::time::SystemTime::now() - MAX_STATE_AGE).unwrap();
         assert_eq!(TrashRestoreState::load(&path), None);
+
         fs::write(&path, "{\"into\":true,").unwrap();
         assert_eq!(TrashRestoreState::load(&path), None, "cut off while it was written");
         assert_ne!(
@@ -131,6 +133,7 @@ mod tests {
             let file = fs::File::options().write(true).open(dir.path().join(name)).unwrap();
             file.set_modified(std::time::SystemTime::now() - age).unwrap();
         }
+
         state.save(&dir.path().join("trash-restore-2.json")).unwrap();
         let exists = |name: &str| dir.path().join(name).exists();
         assert!(
@@ -158,6 +161,7 @@ mod tests {
             };
             TrashFile { inode: Inode(inode), path: b"/a".to_vec(), attr, trash_time: 0 }
         };
+
         assert_eq!(
             [(1, 20), (2, 20), (1, 21)]
                 .map(|(inode, changed)| state.is_older_version(&file(inode, changed))),

@@ -37,6 +37,7 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
     if role_upgrade.is_done() {
         return Ok(());
     }
+
     // The master recounts chunks after a recent switchover, so wait for that. The preflight checks
     // refuse any problem that persists.
     if state.chunkserver_in_progress(cluster).is_none() {
@@ -46,10 +47,12 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
         );
         (state, role_upgrade) = job.observe(None)?;
     }
+
     job.check_and_begin(&state, &role_upgrade)?;
     let duration_note = "upgrading one chunkserver at a time, which may take hours: Ctrl-C stops \
                          at any time, and the same command resumes";
     job.operation.monitor.print_note(duration_note);
+
     let mut results = BTreeMap::new();
     loop {
         let in_progress = state.chunkserver_in_progress(cluster);
@@ -65,6 +68,7 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
         } else {
             upgrade_one_chunkserver(&mut job, &state, &role_upgrade, node)
         };
+
         match outcome {
             Ok(done) => {
                 let seconds = job.operation.elapsed_seconds();
@@ -81,6 +85,7 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
                 return Err(halted_upgrade_error(message));
             }
         }
+
         (state, role_upgrade) = match job.observe(None) {
             Ok(observed) => observed,
             Err(error) => {
@@ -93,6 +98,7 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
             }
         };
     }
+
     job.operation.journal_end(&results);
     Ok(())
 }
@@ -195,6 +201,7 @@ fn upgrade_one_chunkserver(
     if job.operation.interrupt.is_requested() {
         return Err("stopped by the operator before it was changed".to_owned());
     }
+
     let master_report =
         state.snapshot.report.master_report().ok_or("the master does not answer")?;
     let server = master::find_chunkserver_of_node(master_report, node, cluster)
@@ -262,6 +269,7 @@ fn wait_for_chunkserver_return(
             Some(false) => return Err("the old version is still running".to_owned()),
             None => return Err("its daemon is not running".to_owned()),
         }
+
         let disks = operation.fleet.with_connection(&node.name, |transport| {
             daemons::query_chunkserver_disks(node, transport)
         })?;
@@ -282,6 +290,7 @@ fn wait_for_chunkserver_return(
                 .unwrap_or_default();
             return Err(format!("disk {} is {}{percent}", bad.path, bad.state_label()));
         }
+
         if server.chunks > highest.0 {
             highest = (server.chunks, Instant::now());
         }
@@ -349,6 +358,7 @@ fn describe_halted_state(
                 };
                 lines.push(format!("  {}: package {package}; {runs}", node.name));
             }
+
             let report = &state.snapshot.report;
             match report
                 .master_report()
@@ -385,6 +395,7 @@ fn describe_halted_state(
             }
         }
     }
+
     let others: Vec<&str> = role_upgrade
         .remaining_nodes
         .iter()

@@ -74,6 +74,7 @@ fn run_drbd_upgrade_rounds(
                 if *changed { "done" } else { "nothing to do" },
             );
         }
+
         let preflight = direction.run_preflight_checks(&preflight_checks, &snapshot);
         let scope = PlanScope::for_hosts([direction.to.name.clone()], &[]);
         let job = is_due(direction.to)
@@ -87,6 +88,7 @@ fn run_drbd_upgrade_rounds(
                 )
             })
             .transpose()?;
+
         if !confirmed {
             print_preflight_results(&operation, &preflight);
         }
@@ -100,6 +102,7 @@ fn run_drbd_upgrade_rounds(
             report::record_planned_steps(steps);
             return job.map_or(Ok(()), |job| report_dry_run(&operation, &job.plan, false));
         }
+
         if !confirmed {
             operation.confirm(args.yes, &format_drbd_upgrade_prompt(direction))?;
             confirmed = true;
@@ -109,6 +112,7 @@ fn run_drbd_upgrade_rounds(
             backed_up = true;
             continue;
         }
+
         *changed = true;
         let Some(job) = job else {
             // The switchover takes the operator lock for itself.
@@ -122,6 +126,7 @@ fn run_drbd_upgrade_rounds(
             )?;
             continue;
         };
+
         operation.journal_start()?;
         let results = operation.converge(job)?;
         operation.journal_end(&results);
@@ -134,6 +139,7 @@ fn run_drbd_upgrade_rounds(
             ))));
         }
     }
+
     Err(halted_upgrade_error(
         "DRBD is not upgraded, although every step was done: `mfsctl status` shows what is wrong"
             .to_owned(),
@@ -167,6 +173,7 @@ fn check_drbd_module_versions(
         }
         Ok([facts.drbd.module_version(), Some(version)])
     };
+
     let both = [
         (direction.from.name.as_str(), versions_of(direction.from)?),
         (direction.to.name.as_str(), versions_of(direction.to)?),
@@ -227,6 +234,7 @@ mod tests {
             )
             .map_err(|error| error.message())
         };
+
         assert!(check_with("9.1.8").is_ok());
         assert!(
             check_with("9.1.7")

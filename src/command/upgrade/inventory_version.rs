@@ -37,6 +37,7 @@ pub fn update_inventory_version(
         ));
         return Ok(());
     }
+
     let (path, text) = inventory_file::read_inventory_for_edit(context)?;
     let changed = version_line::replace_moosefs_version(&text, new).filter(|text| {
         let loaded = inventory_file::load_draft(context, &path, text.clone());
@@ -49,6 +50,7 @@ pub fn update_inventory_version(
         ));
         return Ok(());
     };
+
     inventory_file::replace_inventory(&path, &changed)?;
     report::print_message(&format!(
         "the inventory now says `version: {new}` too; `mfsctl provision --dry-run` shows which \

@@ -68,6 +68,7 @@ fn run_master_upgrade_rounds(
     let context = operation.context;
     let cluster = operation.cluster;
     drop(operation);
+
     let mut downloaded = false;
     let mut backed_up = false;
     let mut had_work = false;
@@ -81,6 +82,7 @@ fn run_master_upgrade_rounds(
             confirmed_version,
             args.stop_within,
         )?;
+
         if role_upgrade.is_done() {
             if had_work {
                 upgrade_web_monitor(&mut operation, playbook, &state, &role_upgrade)?;
@@ -88,6 +90,7 @@ fn run_master_upgrade_rounds(
             }
             return Ok(());
         }
+
         let preflight = state.evaluate_preflight(cluster, &role_upgrade, false, args.accept_goal_1);
         ensure_preflight_passed(&operation, &preflight, &[])?;
         had_work = true;
@@ -102,6 +105,7 @@ fn run_master_upgrade_rounds(
                 &[],
             )?;
         }
+
         let incompatible_version = state.version_without_rollback(cluster, &role_upgrade.version);
         let old_cannot_take_over = upgrade::find_incompatible_master_version(
             capability::can_take_over_from,
@@ -118,6 +122,7 @@ fn run_master_upgrade_rounds(
             // repositories.
             continue;
         }
+
         if needs_switchover && !backed_up {
             back_up_before_upgrade(
                 operation,
@@ -128,6 +133,7 @@ fn run_master_upgrade_rounds(
             backed_up = true;
             continue;
         }
+
         if old_cannot_take_over && !needs_switchover {
             *outdated_standby = Some((standby.name.clone(), role_upgrade.version.clone()));
         }
@@ -146,6 +152,7 @@ fn run_master_upgrade_rounds(
                 std::slice::from_ref(&node.name),
                 |s| !s.steps.is_empty(),
             )?;
+
             let outcome = apply_plan_to_node(&mut operation, &plan, &node.name);
             let done = outcome.clone().unwrap_or_default();
             let results = BTreeMap::from([(node.name.clone(), HostResult::done(done))]);
@@ -166,6 +173,7 @@ fn run_master_upgrade_rounds(
             operation
                 .monitor
                 .print_note(&format!("{} takes over with the new version", standby.name));
+
             // The switchover takes the operator lock for itself.
             drop(operation);
             let switchover_result = switchover::perform_nested_switchover(
@@ -175,6 +183,7 @@ fn run_master_upgrade_rounds(
                 SKIPPED_SWITCHOVER_CHECKS,
                 args.warm_wait,
             );
+
             // `Incomplete` means that the standby has taken over, but with problems.
             if old_cannot_take_over
                 && matches!(
@@ -184,10 +193,12 @@ fn run_master_upgrade_rounds(
             {
                 *outdated_standby = Some((active.name.clone(), role_upgrade.version.clone()));
             }
+
             switchover_result?;
             *changed = true;
         }
     }
+
     Err(halted_upgrade_error(
         "not all masters are upgraded, although every step was done: `mfsctl upgrade masters \
          --dry-run` shows what is left"
@@ -258,6 +269,7 @@ fn download_master_packages(
         &role_upgrade.remaining_nodes,
         |_| true,
     )?;
+
     operation.journal_start()?;
     let mut results = BTreeMap::new();
     let outcome: std::result::Result<(), String> =
@@ -267,6 +279,7 @@ fn download_master_packages(
             results.insert(name.clone(), HostResult::done(done));
             Ok(())
         });
+
     operation.journal_end_as(RunResult::from_success(outcome.is_ok()), &results);
     outcome.map_err(|e| {
         halted_upgrade_error(format!(
@@ -309,6 +322,7 @@ fn upgrade_backup_directory(
         };
         format!("before-moosefs-{name}")
     });
+
     Ok(match (base_dir, dedicated_name) {
         (Some(dir), Some(dedicated_name)) => dir.join(dedicated_name),
         (Some(dir), None) => dir.to_owned(),
@@ -374,6 +388,7 @@ fn upgrade_web_monitor(
         &names,
         |_| true,
     )?;
+
     for name in &names {
         // The file system works without the web monitor.
         if let Err(reason) = apply_plan_to_node(operation, &plan, name) {

@@ -30,6 +30,7 @@ pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
     if role_upgrade.is_done() {
         return Ok(());
     }
+
     job.check_and_begin(&state, &role_upgrade)?;
     let mut results = BTreeMap::new();
     let mut failed = Vec::new();
@@ -48,6 +49,7 @@ pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
                 wait_for_new_program(&mut job.operation, node, part, job.args.wait).map(|()| done)
             })
         };
+
         match outcome {
             Ok(done) => {
                 job.operation
@@ -61,6 +63,7 @@ pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
                 if part == UpgradePart::Metaloggers || job.operation.interrupt.is_requested() {
                     break;
                 }
+
                 let releases_before =
                     state.releases.get(&node.name).and_then(|releases| releases.as_ref().ok());
                 if releases_before.is_some_and(|releases_before| {
@@ -81,6 +84,7 @@ pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
             }
         }
     }
+
     job.operation.journal_end(&results);
     let untouched: Vec<&str> = role_upgrade
         .remaining_nodes
@@ -91,6 +95,7 @@ pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
     if failed.is_empty() {
         return Ok(());
     }
+
     failed.push(describe_other_nodes(part, &role_upgrade.version, &untouched));
     Err(halted_upgrade_error(failed.join("\n")))
 }
@@ -152,6 +157,7 @@ fn wait_for_new_program(
             None if part == UpgradePart::Clients => {}
             None => return Err(format!("{} is not running", part.program())),
         }
+
         if part == UpgradePart::Metaloggers {
             let master_report = master::fetch_master_report(cluster, &mut operation.fleet)?;
             if !master_report
@@ -190,6 +196,7 @@ mod tests {
             hosts: vec![off],
             notes: Vec::new(),
         };
+
         assert_eq!(
             apply_plan_to_node(&mut operation, &plan, "node6"),
             Err("unreachable: no route".to_owned())
@@ -215,11 +222,13 @@ mod tests {
             runs_installed_binary: false,
             paths: vec![node.mounts[0].path.clone()],
         };
+
         let had = ReleaseFacts { processes: vec![mount], ..ReleaseFacts::default() };
         assert!(
             !has_lost_a_mount(&mut operation, node, &had, &[]),
             "the old program still serves it"
         );
+
         fake.host("node6").on(|_| true, FakeReply::exit(1, ""));
         assert!(has_lost_a_mount(&mut operation, node, &had, &[]));
         assert!(

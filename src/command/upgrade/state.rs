@@ -104,6 +104,7 @@ impl RoleUpgrade {
         filtered
             .stages
             .retain(|s| (s.on == selector || s.on == StageSelector::All) && includes_stage(s));
+
         let options = RunOptions { upgrade: Some(self.upgrading.clone()), ..RunOptions::default() };
         plan::build_plan(
             &filtered,
@@ -165,10 +166,12 @@ impl UpgradeState {
             .iter()
             .filter(is_relevant)
             .any(|n| self.releases.get(&n.name).is_some_and(|r| r.is_ok()));
+
         if !any_responded {
             return Err(Error::failed(format!("none of the {} could be reached", part.as_str()))
                 .hint("see `mfsctl status`"));
         }
+
         let version =
             upgrade::choose_target_version(cluster, part, &self.releases, requested_version)
                 .map_err(|e| {
@@ -182,6 +185,7 @@ impl UpgradeState {
         let mut remaining_nodes = Vec::new();
         let mut lost_mount_nodes = Vec::new();
         let active = &step::active_master(cluster, &self.snapshot.state).name;
+
         // The daemons of a node that was removed stay stopped, though the inventory may still have
         // it.
         for node in cluster
@@ -192,17 +196,20 @@ impl UpgradeState {
                 remaining_nodes.push(node.name.clone());
                 continue;
             };
+
             let packages = upgrade::packages_to_install(node, releases, part, &version);
             let stale = match part.runs_installed_version(node, releases) {
                 Some(current) => !current,
                 None => matches!(part, UpgradePart::Metaloggers | UpgradePart::Chunkservers),
             };
+
             // Only the active master's program matters; the standby's starts when it takes over.
             let stale = stale && (part != UpgradePart::Masters || *active == node.name);
             let dropped = upgrade::packages_to_remove(releases, part, &version);
             if !dropped.is_empty() {
                 upgrading.obsolete_packages.insert(node.name.clone(), dropped);
             }
+
             let spelled = part.package_version_on_host(releases, &version);
             if spelled != version {
                 upgrading.version_by_node.insert(node.name.clone(), spelled.to_owned());
@@ -215,6 +222,7 @@ impl UpgradeState {
                     .stale_programs
                     .insert(node.name.clone(), BTreeSet::from([part.program().to_owned()]));
             }
+
             // An earlier run may have been interrupted after the daemon was started, in which case
             // its maintenance must still be ended.
             let is_in_progress = part == UpgradePart::Chunkservers
@@ -225,6 +233,7 @@ impl UpgradeState {
                 remaining_nodes.push(node.name.clone());
             }
         }
+
         // These clients come first, because the cause of a lost mount may affect the others too.
         remaining_nodes.splice(0..0, lost_mount_nodes);
         Ok(RoleUpgrade { part, version, remaining_nodes, upgrading })
@@ -327,6 +336,7 @@ fn probe_all_releases(
             options: &options,
         })
         .unwrap_or_default();
+
         let script_args = [
             package_tool(family),
             exclusive_apt_sources(cluster),
@@ -378,6 +388,7 @@ pub fn apply_plan_to_node(
     if let Some((stage, step, refusal)) = host.first_refusal() {
         return Err(format!("{stage}: {step}: {} ({})", refusal.found, refusal.fix));
     }
+
     let actions = host.stages.iter().flat_map(|s| s.steps.iter().map(move |step| (&s.id, step)));
     for (stage, step) in actions {
         let step::StepOutcome::Actions(actions) = &step.outcome else { continue };
@@ -402,6 +413,7 @@ fn run_upgrade_action(
     // The web monitor and the site's hooks on the masters run without a call to `begin`, so record
     // the change here.
     operation.changed = true;
+
     let stage = stage.to_owned();
     let title = action.title.clone();
     let Operation { fleet, monitor, interrupt, .. } = operation;
@@ -457,6 +469,7 @@ mod tests {
                 ..ReleaseFacts::default()
             }
         };
+
         let releases = versions
             .iter()
             .map(|(name, version)| ((*name).to_owned(), Ok(releases_for(version))))
@@ -489,6 +502,7 @@ mod tests {
                 )
                 .unwrap();
             }
+
             drop(operation);
             let sent = fake.host("node2").history().into_iter().rev().find_map(|call| match call {
                 RecordedCall::SendLine(line) => Some(line),
@@ -510,11 +524,13 @@ mod tests {
                 .unwrap()
                 .remaining_nodes
         };
+
         assert_eq!(
             left(&world),
             ["node6"],
             "nothing is mounted on the others, as a person wants it"
         );
+
         world.facts_mut("node8").pending.insert("mount-mnt-mfs:upgrade".to_owned());
         assert_eq!(left(&world), ["node8", "node6"]);
     }
@@ -536,6 +552,7 @@ mod tests {
             ("3.0.119-1".to_owned(), 3)
         );
         assert_eq!(role_upgrade(Some("3.0.118-1")).remaining_nodes, ["node7", "node8"]);
+
         let lost = state
             .remaining_upgrade(&world.cluster, UpgradePart::Chunkservers, None, Duration::ZERO)
             .unwrap_err();
@@ -590,6 +607,7 @@ mod tests {
         upgrading
             .stale_programs
             .insert("node3".to_owned(), BTreeSet::from(["mfsmaster".to_owned()]));
+
         let role_upgrade = RoleUpgrade {
             part: UpgradePart::Masters,
             version: "3.0.118-1".to_owned(),

@@ -121,6 +121,7 @@ impl Read for LoggedStream<'_> {
         if count == 0 && !buffer.is_empty() {
             debug!(target: "protocol", node, "connection closed by the daemon");
         }
+
         self.received.scan(&buffer[..count], |code, bytes| {
             let elapsed_ms = last_write.elapsed().as_millis();
             debug!(
@@ -212,6 +213,7 @@ mod tests {
                 );
             }
         }
+
         assert_eq!(
             Vec::from_iter(defined.iter().map(|(command, name)| (*command, name.as_str()))),
             REQUEST_NAMES

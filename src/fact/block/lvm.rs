@@ -88,6 +88,7 @@ pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<
                     extent,
                 });
             }
+
             // The names of hidden parts of other volumes are in brackets.
             if !lv.is_empty() && !lv.starts_with('[') {
                 add_logical_volume(blocks, vg, lv, bytes(lv_size)?, lv_attributes);

@@ -181,9 +181,11 @@ fn sync_progress(peer: &JsonPeerDevice, connection: &DrbdConnectionState) -> Opt
         _ => return None,
     };
     let percent = peer.percent_resync_done.or(peer.done).or(peer.percent_in_sync)?;
+
     // If writes have left more to do than there was at the start, drbdsetup's unsigned subtraction
     // wraps around.
     let is_progressing = (0.0..=100.0).contains(&percent);
+
     // `as` saturates, and a negative or absent estimate becomes none
     let to_integer = |value: f64| (value.is_finite() && value >= 0.0).then_some(value as u64);
     Some(SyncProgress {

@@ -91,6 +91,7 @@ fn add_detail_line(resource: &mut DrbdResource, line: &str) {
             });
         }
     }
+
     if let Some(sync) = &mut resource.sync {
         sync.finish_seconds =
             token_after(line, "finish:").and_then(parse_hms_seconds).or(sync.finish_seconds);

@@ -35,6 +35,7 @@ impl EchoFilter {
                 .iter()
                 .any(|seen| is_same(seen) && seen.time.abs_diff(line.time) <= MAX_ECHO_DELAY);
         }
+
         self.recent.truncate(MAX_REMEMBERED - 1);
         self.recent.push_front(line.clone());
         false

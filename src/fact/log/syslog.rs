@@ -31,6 +31,7 @@ impl SyslogParser {
         let (hours, minutes) = digits.split_at_checked(2)?;
         let seconds = hours.parse::<i32>().ok()? * 3600 + minutes.parse::<i32>().ok()? * 60;
         let offset = Offset::from_seconds(if sign == "-" { -seconds } else { seconds }).ok()?;
+
         // With the zone's rules, lines from before a daylight saving change get the offset of their
         // time. Some countries change the offset outside any rule, so the rules must match the
         // current one.

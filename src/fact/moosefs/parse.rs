@@ -24,12 +24,14 @@ pub fn parse_moosefs_facts(
     if let Some(loose) = sections.get("") {
         return Err(parse_error("a section", loose[0]));
     }
+
     let lines = |name: &str| sections.get(name).map(Vec::as_slice).unwrap_or_default();
     let mut facts = MooseFsFacts::default();
     let uptime = match lines("uptime").first() {
         Some(line) => line.parse().map_err(|_| parse_error("an uptime", line))?,
         None => 0.0,
     };
+
     // One grep finds both processes and connections. Only a process has a name in parentheses.
     for line in lines("kernel") {
         if line.contains('(') {
@@ -39,16 +41,19 @@ pub fn parse_moosefs_facts(
             facts.peers.entry(port).or_default().insert(address);
         }
     }
+
     for line in lines("masters") {
         let [_, (address, port)] = parse_tcp_endpoints(line)?;
         facts.masters.entry(port).or_default().insert(address);
     }
+
     facts.processes.retain(|process| !stray::is_in_warm_unit(lines("outside"), process.pid));
     facts.stray_daemons = stray::parse_stray_daemons(cluster, lines("outside"), &facts.processes)?;
     facts.unreadable = lines("unreadable").iter().map(|path| (*path).to_owned()).collect();
     facts.chunkserver_binary_replaced = !lines("replaced").is_empty();
     facts.dismissed_disk_errors = lines("dismissed").iter().map(|id| (*id).to_owned()).collect();
     facts.has_vip = !lines("vip").is_empty();
+
     let headers = parse_metadata_headers(lines("headers"))?;
     add_stat_lines(cluster, node, lines("stat"), &mut facts)?;
     for (path, header) in headers {
@@ -61,6 +66,7 @@ pub fn parse_moosefs_facts(
             facts.default_dir_headers.insert(path.clone(), header);
         }
     }
+
     facts.metalogger_last_change = lines("last")
         .iter()
         .filter_map(|l| l.split_once(": "))
@@ -85,6 +91,7 @@ pub fn parse_moosefs_facts(
             _ => return Err(parse_error("the contents of a directory", line)),
         }
     }
+
     for line in lines("answers") {
         if let Some(path) = line.strip_prefix("no answer|") {
             facts.mount_space.insert(path.to_owned(), None);
@@ -93,10 +100,12 @@ pub fn parse_moosefs_facts(
             facts.mount_space.insert(path, Some(space));
         }
     }
+
     facts.tenants = parse_tenant_dirs(lines("tenants"), &facts)?;
     if let (Some(tenant_dirs), Some(mount)) = (&mut facts.tenants, lines("tenants").first()) {
         add_tenant_settings(mount, &lines, tenant_dirs);
     }
+
     facts.disks.retain(|_, disk| !disk.owner.is_empty());
     Ok(facts)
 }
@@ -147,6 +156,7 @@ fn add_stat_lines(
         let [kind, mode, owner, size, modified, path] = fields[..] else {
             return Err(parse_error("a stat line", line));
         };
+
         let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
         let (dir, name) = path.rsplit_once('/').ok_or_else(|| parse_error("a path", line))?;
         if disks.contains(path) {
@@ -157,6 +167,7 @@ fn add_stat_lines(
             }
             continue;
         }
+
         if name.ends_with(".cgi") {
             facts.cgi_modes.insert(path.to_owned(), mode);
             continue;
@@ -167,6 +178,7 @@ fn add_stat_lines(
         if kind == "directory" {
             continue;
         }
+
         let file = MetadataFileStat {
             size: size.parse().map_err(|_| parse_error("a size", line))?,
             modified: modified.parse().map_err(|_| parse_error("a time", line))?,
@@ -232,6 +244,7 @@ fn add_tenant_settings<'a>(
             }
         }
     };
+
     // 3.0 puts names in quotes.
     let name = |value: &str| {
         value
@@ -244,6 +257,7 @@ fn add_tenant_settings<'a>(
     each("trashtimes", &|dir, value| {
         dir.trashtime = value.split_whitespace().next().and_then(|n| n.parse().ok())
     });
+
     let mut current: Option<String> = None;
     for line in lines("quotas") {
         if line.starts_with('/') {
@@ -254,6 +268,7 @@ fn add_tenant_settings<'a>(
             current = path.strip_prefix(mount).map(str::to_owned);
             continue;
         }
+
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         // size | current | soft | hard, in 4.x with a percentage after each limit
         let hard = match cells.as_slice() {
@@ -283,10 +298,12 @@ fn parse_tenant_dirs(
                 && matches!(facts.mount_space.get(*mount), Some(Some(_)));
             continue;
         }
+
         let fields: Vec<&str> = line.splitn(4, '|').collect();
         let [mode, ids, names, path] = fields[..] else {
             return Err(parse_error("a tenant's stat line", line));
         };
+
         let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
         let folder =
             path.strip_prefix(*mount).ok_or_else(|| parse_error("a path under the mount", line))?;

@@ -64,6 +64,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
              /proc/net/tcp\n"
         );
     }
+
     script += "section kernel; printf '%s\\n' \"$kernel\"\n";
     script += &stray::stray_daemon_script();
     if node.has_role(NodeRole::Chunkserver) {
@@ -73,6 +74,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
             moosefs_layout::DISMISSED_DISK_ERRORS
         );
     }
+
     let mut globs = Vec::new();
     let mut headers = Vec::new();
     if node.has_role(NodeRole::Master) {
@@ -91,6 +93,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
         );
         globs.push("/usr/share/moosefs-cgi/*.cgi /usr/share/mfscgi/*.cgi".to_owned());
     }
+
     if node.has_role(NodeRole::Metalogger) {
         let dir = moosefs_layout::metalogger_dir(node);
         globs.push(format!("{0}/*_ml*", shell::shell_quote(dir)));
@@ -105,6 +108,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
             shell::shell_quote(dir)
         );
     }
+
     let disks: Vec<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
     globs.extend(disks.iter().map(|d| shell::shell_quote(d)));
     if !globs.is_empty() {
@@ -115,6 +119,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
              '\\n\\0' '?\\n'\n"
         );
     }
+
     if !headers.is_empty() {
         let files = shell::shell_join(&headers);
         script += &format!(
@@ -122,6 +127,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
              -N24 \"$f\"; }}; done\n"
         );
     }
+
     if !disks.is_empty() {
         script += &chunk_dirs_script(&disks);
     }
@@ -129,6 +135,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
     if node.has_role(NodeRole::Client) {
         script += &client_mounts_script(cluster, node);
     }
+
     script += ":\n";
     ShellProbe { name: NAME.to_owned(), script }
 }
@@ -149,6 +156,7 @@ fn unreadable_paths_script(cluster: &Cluster, node: &Node) -> String {
     let disks =
         node.disks.iter().map(|disk| format!("probe_path {}\n", shell::shell_quote(&disk.path)));
     let probes: String = directories.chain(disks).collect();
+
     if probes.is_empty() {
         probes
     } else {
@@ -192,6 +200,7 @@ fn client_mounts_script(cluster: &Cluster, node: &Node) -> String {
          answer|$m\") & done; wait\n\
          }}\n"
     );
+
     let root = node.mounts.iter().find(|m| m.present && m.folder == "/");
     if let (Some(root), true, false) = (
         root,
@@ -206,6 +215,7 @@ fn client_mounts_script(cluster: &Cluster, node: &Node) -> String {
              {MOUNT_TIMEOUT_SECS} stat -c '%a|%u:%g|%U:%G|%n' -- {}; echo \"status $?\" ;; esac\n",
             shell::shell_join(&folders)
         );
+
         let settings: Vec<String> = cluster
             .tenants
             .iter()

@@ -83,16 +83,19 @@ pub fn parse_stray_daemons(
             return Err(parse_error("a daemon's cgroup", line));
         };
         let pid = pid.parse().map_err(|_| parse_error("a process id", line))?;
+
         // Skip a process that has exited in the meantime or only runs a one-shot command.
         let Some(process) =
             processes.iter().find(|p| p.pid == pid).filter(|_| !command.trim().is_empty())
         else {
             continue;
         };
+
         let argv: Vec<&str> = command.split_whitespace().collect();
         if argv.last().is_some_and(|word| ONE_SHOT_COMMANDS.contains(word)) {
             continue;
         }
+
         let is_in_container = pids.split_whitespace().count() > 1;
         let cgroup = cgroup.rsplit('/').next().unwrap_or(cgroup).to_owned();
         strays.insert(
@@ -122,6 +125,7 @@ fn matches_unit_config(cluster: &Cluster, process: &str, argv: &[&str]) -> bool 
         let rest = word.strip_prefix("--use-file=").or_else(|| word.strip_prefix(option))?;
         if rest.is_empty() { argv.get(at + 1).copied() } else { Some(rest) }
     });
+
     match given {
         // The CGI server has a port instead of a configuration.
         _ if unit_config.is_empty() => {
@@ -240,6 +244,7 @@ mod tests {
             Some(7),
             "left behind in the unit, the parent first"
         );
+
         let place = || "session-3.scope".to_owned();
         facts.stray_daemons = BTreeMap::from([
             (7, StrayDaemon { cgroup: place(), uses_unit_config: false }),
@@ -278,6 +283,7 @@ mod tests {
         );
         put(8, "0::/system.slice/moosefs-master.service\n", "mfschunkserver start ");
         put(9, "1:name=systemd:/\n0::/\n", "mfsmaster start ");
+
         let kernel = "5 (mfschunkserver) S 1\n\
                       7 (mfschunkserver) S 1\n\
                       8 (mfschunkserver) S 1\n\
@@ -318,6 +324,7 @@ mod tests {
                  section kernel; echo \"$kernel\"\n\
                  {probe}"
             ));
+
             let facts =
                 crate::fact::moosefs::parse_moosefs_facts(&cluster, &cluster.nodes[0], &output)
                     .unwrap();
@@ -342,6 +349,7 @@ mod tests {
                 proc.write(&format!("{pid}/{name}"), text);
             }
         }
+
         let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
         let script = format!(
             "section() {{ :; }}\n\

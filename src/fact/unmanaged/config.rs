@@ -95,6 +95,7 @@ pub fn parse_hdd_config(text: &str) -> (Vec<HddEntry>, Vec<UnparsedLine>) {
         let mark =
             HDD_MARKS.into_iter().find(|mark| line[..line.len() - rest.len()].contains(*mark));
         let mut words = rest.split_whitespace();
+
         // Any other word belongs to the path.
         let is_limit =
             |word: &str| word.starts_with(|c: char| c.is_ascii_digit() || ".-=".contains(c));
@@ -128,6 +129,7 @@ pub fn parse_exports_config(text: &str) -> (Vec<ExportRule>, Vec<UnparsedLine>) 
         {
             return None;
         }
+
         let password = options
             .split(',')
             .find_map(|o| o.strip_prefix("password="))
@@ -218,6 +220,7 @@ pub fn merge_mount_config(discovered: &mut DiscoveredMount, text: &str, file_win
         &defaults.mount.password,
         file_wins,
     );
+
     // Of several options with the same name, the last one counts.
     let mut command_line_options = std::mem::take(&mut discovered.mount.options);
     command_line_options.retain(|option| !file.mount.options.contains(option));
@@ -251,6 +254,7 @@ pub fn parse_fstab_mounts(text: &str) -> Vec<DiscoveredMount> {
         if source.starts_with('#') {
             return None;
         }
+
         let mut discovered = default_mount(target);
         match kind {
             "fuse" | "fuse.mfs" | "fuse.mfsmount" if source.starts_with("mfsmount") => {}
@@ -265,6 +269,7 @@ pub fn parse_fstab_mounts(text: &str) -> Vec<DiscoveredMount> {
             }
             _ => return None,
         }
+
         apply_mount_options(&mut discovered, fields.get(3).copied().unwrap_or_default());
         Some(discovered)
     };

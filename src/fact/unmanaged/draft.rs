@@ -112,6 +112,7 @@ pub fn draft_inventory(
             ));
         }
     }
+
     let vip = roles::find_virtual_ip(machines, [active, standby]).ok_or(
         "neither master has a keepalived.conf with a virtual IP: mfsctl does not know which \
          address clients connect to",
@@ -123,6 +124,7 @@ pub fn draft_inventory(
         };
         m.network.addresses.iter().find(fits).map(|a| (a.address, a.prefix))
     };
+
     let prefix = address_in_vip_network(active).map(|(_, prefix)| prefix);
     let prefix = prefix.ok_or_else(|| {
         format!("{} has no address in the network of the virtual IP {vip}", active.name())
@@ -133,6 +135,7 @@ pub fn draft_inventory(
         active.file_text(active.config_path("mfsmaster", moosefs_layout::MASTER_CFG)),
     );
     note_unknown_lines(remarks, active, moosefs_layout::MASTER_CFG, &unparsed);
+
     let auth = setting_value(&settings, "AUTH_CODE").unwrap_or_default().to_owned();
     if auth.is_empty() {
         // Before 3.0.104 a reload of a chunkserver may delete chunks
@@ -146,6 +149,7 @@ pub fn draft_inventory(
             advice,
         );
     }
+
     let exports_cfg =
         setting_value(&settings, "EXPORTS_FILENAME").unwrap_or(moosefs_layout::EXPORTS_CFG);
     let (exports, unparsed) = config::parse_exports_config(active.file_text(exports_cfg));
@@ -159,6 +163,7 @@ pub fn draft_inventory(
             advice,
         );
     }
+
     if !unparsed.is_empty() {
         let advice = "write them as `NETWORK PATH options`, without a trailing comment, with \
                       password= instead of md5pass=, and reload mfsmaster";
@@ -169,6 +174,7 @@ pub fn draft_inventory(
             advice,
         );
     }
+
     let topology = config::parse_topology_config(active.file_text(
         setting_value(&settings, "TOPOLOGY_FILENAME").unwrap_or(moosefs_layout::TOPOLOGY_CFG),
     ));
@@ -182,6 +188,7 @@ pub fn draft_inventory(
             advice,
         );
     }
+
     let master =
         select_inventory_settings(MooseFsDaemon::Master, version, active, &settings, remarks);
     let works_on_both = |host: &str| {
@@ -201,6 +208,7 @@ pub fn draft_inventory(
             advice,
         );
     }
+
     let names = roles::choose_node_names(machines);
     let master_name = roles::find_master_host_name(machines, vip);
     let mut nodes = Vec::new();
@@ -216,6 +224,7 @@ pub fn draft_inventory(
             );
             continue;
         }
+
         if is_master && name != machine.name() {
             let advice = "change the name in DRBD's configuration on both masters, then on this \
                           node with `hostnamectl set-hostname`: use letters, digits and hyphens";
@@ -226,6 +235,7 @@ pub fn draft_inventory(
                 advice,
             );
         }
+
         // Nodes other than the masters may be behind a router.
         let given_address = machine
             .ssh_host()
@@ -242,6 +252,7 @@ pub fn draft_inventory(
                 };
                 format!("{name} has no address in the network of {vip}/{prefix}{fix}")
             })?;
+
         let replication_address = pair
             .resource
             .hosts
@@ -257,6 +268,7 @@ pub fn draft_inventory(
                 advice,
             );
         }
+
         let mut node = DraftNode {
             name,
             address,
@@ -277,6 +289,7 @@ pub fn draft_inventory(
             chunkserver: DaemonSettings::new(),
             metalogger: DaemonSettings::new(),
         };
+
         if node.roles.contains(&NodeRole::Metalogger) {
             let (settings, unparsed) =
                 config::parse_daemon_settings(machine.file_text(
@@ -291,6 +304,7 @@ pub fn draft_inventory(
                 remarks,
             );
         }
+
         if node.roles.contains(&NodeRole::Chunkserver) {
             draft_chunkserver(machine, version, (vip, auth.as_str()), &mut node, remarks);
         }
@@ -305,6 +319,7 @@ pub fn draft_inventory(
         }
         nodes.push(node);
     }
+
     // The active master comes first, which makes it the preferred one.
     nodes.sort_by_key(|node| {
         (
@@ -363,6 +378,7 @@ fn note_dropped_ha_settings(
                 "mfsctl writes DRBD's configuration itself, without these settings",
             );
         }
+
         let sends_mail = |path: &&String| {
             let text = machine.file_text(path);
             path.starts_with("/etc/keepalived/")
@@ -380,6 +396,7 @@ fn note_dropped_ha_settings(
                 advice,
             );
         }
+
         let Some(vrrp) = find_vrrp_instance(machine, vip) else { continue };
         if vrrp.has_password {
             let advice = "the password is dropped: adverts go only to the other master, and are \
@@ -391,6 +408,7 @@ fn note_dropped_ha_settings(
                 advice,
             );
         }
+
         if !vrrp.mail_recipients.is_empty() {
             let advice = "add the recipients under `notify:`, with a mail server: mfsctl docs \
                           alerts";
@@ -472,6 +490,7 @@ fn select_inventory_settings(
             }
             continue;
         }
+
         let packaged = match key.as_str() {
             "WORKING_USER" | "WORKING_GROUP" => Some("mfs"),
             "DATA_PATH" if daemon != MooseFsDaemon::Master => Some(moosefs_layout::DATA_DIR),
@@ -492,6 +511,7 @@ fn select_inventory_settings(
             }
             continue;
         }
+
         if daemon.managed_setting_hint(key).is_some() {
             continue;
         }
@@ -523,6 +543,7 @@ fn draft_chunkserver(
         machine.file_text(machine.config_path("mfschunkserver", moosefs_layout::CHUNKSERVER_CFG)),
     );
     note_unknown_lines(remarks, machine, moosefs_layout::CHUNKSERVER_CFG, &unparsed);
+
     let directory = machine.daemon("mfschunkserver").map(|daemon| &daemon.directory);
     // Instances are distinguished by their working directory, where each has its lock.
     let others = machine
@@ -540,6 +561,7 @@ fn draft_chunkserver(
                       directories to mfshdd.cfg of the first chunkserver";
         remarks.add_for_machine(RemarkSeverity::Change, machine, found, advice);
     }
+
     let host = setting_value(&found, "MASTER_HOST").unwrap_or(config::DEFAULT_MASTER_HOST);
     if let Some(other) = machine.discovery.names.get(host).filter(|address| **address != vip) {
         let advice = "correct MASTER_HOST or /etc/hosts, and restart the chunkserver: after a \
@@ -551,6 +573,7 @@ fn draft_chunkserver(
             advice,
         );
     }
+
     if setting_value(&found, "AUTH_CODE").unwrap_or_default() != auth {
         let advice = "correct it in mfschunkserver.cfg and restart the chunkserver: the master \
                       refuses it";
@@ -561,6 +584,7 @@ fn draft_chunkserver(
             advice,
         );
     }
+
     node.chunkserver =
         select_inventory_settings(MooseFsDaemon::Chunkserver, version, machine, &found, remarks);
     let path = setting_value(&found, "HDD_CONF_FILENAME").unwrap_or(moosefs_layout::HDD_CFG);
@@ -579,6 +603,7 @@ fn draft_chunkserver(
             advice,
         );
     }
+
     if directories.is_empty() {
         remarks.add_for_machine(
             RemarkSeverity::Blocker,
@@ -587,6 +612,7 @@ fn draft_chunkserver(
             "add the chunk directories to that file",
         );
     }
+
     for directory in directories {
         if let Err(rule) = rule::validate_mount_path(&directory.path) {
             remarks.add_for_machine(
@@ -596,6 +622,7 @@ fn draft_chunkserver(
                 rule,
             );
         }
+
         let limit = directory.limit.filter(|limit| {
             let validation = rule::validate_disk_limit(limit);
             if let Err(rule) = validation {
@@ -609,6 +636,7 @@ fn draft_chunkserver(
             }
             validation.is_ok()
         });
+
         let mark = directory.mark.filter(|mark| *mark != '~');
         if directory.mark != mark {
             let advice = "the mark is dropped: if the size of that file system changes \
@@ -620,6 +648,7 @@ fn draft_chunkserver(
                 advice,
             );
         }
+
         node.disks.push(ChunkDisk {
             path: directory.path,
             limit,

@@ -44,6 +44,7 @@ fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement>
             block.body.push(ConfigStatement { tokens: std::mem::take(tokens), body: Vec::new() });
         }
     };
+
     // A surplus closing brace is ignored, and so is a missing one.
     let close_block = |open: &mut Vec<ConfigStatement>| {
         if let [.., outer, inner] = open.as_mut_slice() {
@@ -91,6 +92,7 @@ fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement>
             };
             rest = rest[consumed..].trim_start();
         }
+
         if syntax == StatementSyntax::Lines {
             // `vrrp_instance x` with its brace on the next line.
             const BLOCKS: [&str; 6] = [
@@ -107,6 +109,7 @@ fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement>
             }
         }
     }
+
     end_statement(&mut tokens, &mut open);
     while open.len() > 1 {
         close_block(&mut open);
@@ -194,6 +197,7 @@ pub fn parse_drbd_resources(text: &str) -> Vec<DrbdResourceConfig> {
         .iter()
         .filter(|s| s.has_keyword("common"))
         .for_each(|s| common.apply_statements(&mut DrbdHostConfig::default(), &s.body));
+
     let resource = |statement: &ConfigStatement| {
         let mut resource = DrbdResourceConfig {
             name: statement.token(1).unwrap_or_default().to_owned(),
@@ -249,6 +253,7 @@ pub fn find_conflicting_resource(
             (last == address).then(|| address.to_owned())
         }
     };
+
     parse_statements(config, StatementSyntax::Semicolons)
         .iter()
         .filter(|s| s.has_keyword("resource"))
@@ -259,6 +264,7 @@ pub fn find_conflicting_resource(
             if !machines.is_empty() && !machines.iter().any(|s| names_machine(s)) {
                 return None;
             }
+
             let mut pending: Vec<&ConfigStatement> = resource.body.iter().collect();
             while let Some(statement) = pending.pop() {
                 if let Some(what) = conflict(statement) {
@@ -290,6 +296,7 @@ pub fn unsupported_drbd_settings(text: &str) -> Vec<String> {
         "resync-rate",
         "rate",
     ];
+
     /// Appends the unsupported settings among `statements`, which belong to `block`, and those of
     /// nested blocks.
     fn collect_unsupported(
@@ -309,6 +316,7 @@ pub fn unsupported_drbd_settings(text: &str) -> Vec<String> {
             }
         }
     }
+
     let mut settings = Vec::new();
     collect_unsupported(&parse_statements(text, StatementSyntax::Semicolons), "", &mut settings);
     settings.iter().map(|text| text.trim().to_owned()).collect()
@@ -363,6 +371,7 @@ pub fn parse_vrrp_instances(text: &str) -> Vec<VrrpInstance> {
         };
         programs.extend(statement.body.iter().filter(program).filter_map(call));
     }
+
     let instance = |statement: &ConfigStatement| {
         let router = statement
             .body
@@ -379,6 +388,7 @@ pub fn parse_vrrp_instances(text: &str) -> Vec<VrrpInstance> {
             mail_recipients: mails.clone(),
         }
     };
+
     statements
         .iter()
         .filter(|s| s.has_keyword("vrrp_instance"))

@@ -36,6 +36,7 @@ pub fn draft_mounts(
             .get(&discovered.master)
             .copied()
             .or_else(|| discovered.master.parse().ok());
+
         if master_address.is_some_and(|address| {
             address != vip && !masters.iter().any(|master| master.network.has_address(address))
         }) {
@@ -49,6 +50,7 @@ pub fn draft_mounts(
             );
             continue;
         }
+
         if let Err(rule) = check_can_be_managed(&discovered.mount) {
             remarks.add_for_machine(
                 RemarkSeverity::Change,
@@ -58,6 +60,7 @@ pub fn draft_mounts(
             );
             continue;
         }
+
         let mounted =
             machine.mounts.mounted_at(&discovered.mount.path).is_some_and(|m| m.is_moosefs());
         let mut passwords: Vec<Option<&Secret>> = exports
@@ -65,6 +68,7 @@ pub fn draft_mounts(
             .filter(|e| export::allows_mount(e, node_address, &discovered.mount.folder))
             .map(|e| e.password.as_ref())
             .collect();
+
         // A client that presents a password gets the rights of that export (`exports_check` in
         // mfsmaster/exports.c), not those of an export without one.
         let is_hidden_password = |option: &String| {
@@ -79,9 +83,11 @@ pub fn draft_mounts(
         {
             passwords.retain(Option::is_some);
         }
+
         let allowed = passwords
             .iter()
             .any(|password| password.is_none() || *password == discovered.mount.password.as_ref());
+
         // A mount that is active got its password from elsewhere. For any other refused mount,
         // `mfsctl provision` would fail every time.
         if !allowed && !mounted {
@@ -94,6 +100,7 @@ pub fn draft_mounts(
             remarks.add_for_machine(RemarkSeverity::Change, machine, description, advice);
             continue;
         }
+
         // Without the password, the new line in fstab would fail at the next boot.
         match passwords.as_slice() {
             [Some(sole_password), others @ ..]
@@ -116,6 +123,7 @@ pub fn draft_mounts(
             }
             _ => {}
         }
+
         if master_address.is_some_and(|address| address != vip) {
             let description = format!(
                 "{source} mounts {} from {}, not from the virtual IP",
@@ -136,6 +144,7 @@ pub fn draft_mounts(
                 "it stays mounted; its line in /etc/fstab gets the name",
             );
         }
+
         if source != FSTAB {
             let description = format!("{} is mounted by {source}", discovered.mount.path);
             remarks.add_for_machine(
@@ -145,6 +154,7 @@ pub fn draft_mounts(
                 "the mount is added to /etc/fstab for the next boot; remove it from other scripts",
             );
         }
+
         let form = discovered.mount.form;
         discovered.mount.options.retain(|option| {
             match mount_option::check_mount_option(option, form) {
@@ -196,6 +206,7 @@ fn check_trash_mounts(
             .copied()
             .or_else(|| host.parse().ok())
             .filter(|address| *address != vip);
+
         if masters.iter().any(|master| {
             master.name() == host
                 || address.is_some_and(|address| master.network.has_address(address))

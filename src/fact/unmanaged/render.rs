@@ -99,6 +99,7 @@ fn render_mount(mount: &ClientMount) -> String {
             yaml_list(&mount.options.iter().map(|o| yaml_string(o)).collect::<Vec<_>>())
         ));
     }
+
     keys.extend(mount.password.as_ref().map(|p| format!("password: {}", yaml_secret(p))));
     if mount.form == MountForm::Nfs {
         keys.push("form: nfs".to_owned());
@@ -130,6 +131,7 @@ fn render_node(node: &DraftNode, shared: [&DaemonSettings; 2]) -> String {
         "disks",
         unless_empty(&node.disks.iter().map(render_chunk_disk).collect::<Vec<_>>(), yaml_list),
     );
+
     let mounts: Vec<String> = node.mounts.iter().map(render_mount).collect();
     // Without this key, a client would get the default mount.
     line("mounts", node.roles.contains(&NodeRole::Client).then(|| yaml_list(&mounts)));
@@ -200,6 +202,7 @@ pub fn render_inventory(
         yaml_secret(&draft.auth),
         yaml_string(data_dir),
     );
+
     if let Some(port) = draft.cgi_port {
         let _ = writeln!(text, "  cgi_port: {port}");
     }
@@ -209,6 +212,7 @@ pub fn render_inventory(
     if let Some(router) = draft.router_id.filter(|r| *r > 0) {
         let _ = write!(text, "\nkeepalived:\n  router_id: {router}\n");
     }
+
     let _ = write!(
         text,
         "\n\
@@ -229,6 +233,7 @@ pub fn render_inventory(
             );
         }
     }
+
     text.push_str("\nnodes:\n");
     draft
         .nodes

@@ -48,6 +48,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
             ));
         }
     };
+
     let resources = ha_config::parse_drbd_resources(&drbd_config_text(active));
     let includes_active = |r: &&DrbdResourceConfig| r.hosts.iter().any(|h| h.name == active.name());
     let is_mounted = |r: &&DrbdResourceConfig| {
@@ -63,6 +64,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
     let resource = resource.ok_or_else(|| {
         format!("{} has no DRBD resource: mfsctl adopts clusters with two masters", active.name())
     })?;
+
     if resource.hosts.len() > 2 {
         let names: Vec<&str> = resource.hosts.iter().map(|h| h.name.as_str()).collect();
         return Err(format!(
@@ -73,6 +75,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
             names.join(", ")
         ));
     }
+
     let other = resource
         .hosts
         .iter()
@@ -87,6 +90,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
         .device
         .clone()
         .ok_or_else(|| format!("the DRBD resource {} names no device", resource.name))?;
+
     if let Some(meta_disk) = resource
         .hosts
         .iter()
@@ -99,6 +103,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
              create-md` and a full synchronisation"
         ));
     }
+
     let backing_disk = |name: &str| {
         resource
             .hosts
@@ -108,6 +113,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
             .unwrap_or_default()
     };
     let volumes = [active, standby].map(|m| ha_config::parse_lv_path(backing_disk(m.name())));
+
     match volumes {
         [Some(one), Some(two)] if one == two => Ok(UnmanagedMasterPair {
             active,
@@ -202,6 +208,7 @@ pub fn locate_metadata(
     let configured = config::setting_value(&settings, "DATA_PATH")
         .unwrap_or(moosefs_layout::DATA_DIR)
         .trim_end_matches('/');
+
     if configured != directory {
         // The packages' directory may be a link, which a metalogger would follow.
         let advice = match configured {
@@ -214,6 +221,7 @@ pub fn locate_metadata(
                  use another directory"
             ),
         };
+
         remarks.add_for_machine(
             RemarkSeverity::Blocker,
             active,
@@ -221,6 +229,7 @@ pub fn locate_metadata(
             advice,
         );
     }
+
     let mounted = active
         .mounts
         .mounts_of_source(device)
@@ -234,6 +243,7 @@ pub fn locate_metadata(
             active.name()
         )
     })?;
+
     let rest = relative_path(&directory, &mount_point).unwrap_or_default().to_owned();
     if relative_path(moosefs_layout::DATA_DIR, &mount_point).is_some() {
         return Err(format!(
@@ -245,6 +255,7 @@ pub fn locate_metadata(
             format!("/data/drbd/{rest}").trim_end_matches('/')
         ));
     }
+
     if !rest.is_empty() {
         return Ok(MetadataLocation { mount_point, directory: rest });
     }
@@ -349,6 +360,7 @@ pub fn storage_entries(machine: &UnmanagedMachine, vg: &str) -> Vec<String> {
     if let Some(disk) = whole {
         return vec![format!("disk: {}", disk.stable_path()), "layout: whole-disk".to_owned()];
     }
+
     let parent = machine
         .blocks
         .device(pv)

@@ -31,6 +31,7 @@ pub fn check_node(
             fix,
         );
     }
+
     if let Some(first) = checkup.torn_changelogs.first() {
         let message = format!(
             "{} finished changelogs end with an incomplete line, the first is {first}",
@@ -43,6 +44,7 @@ pub fn check_node(
             "every finished changelog ends with a complete line",
         );
     }
+
     let saved = context
         .report
         .node(&node.name)
@@ -59,6 +61,7 @@ pub fn check_node(
             "every change since its full copy",
         );
     }
+
     if node.has_role(NodeRole::Master) {
         check_master_startup(context, node, checkup, findings);
     }
@@ -117,6 +120,7 @@ fn check_master_startup(
         if kind == "rc" && path.ends_with("moosefs-master") && unit.exists() {
             continue;
         }
+
         let fix = match kind {
             "rc" => format!("`rm {path}` on the node"),
             _ => format!("remove the line with mfsmaster from {path}"),
@@ -129,6 +133,7 @@ fn check_master_startup(
             fix,
         );
     }
+
     if unit.exists() {
         let guarded = facts
             .files
@@ -154,6 +159,7 @@ fn check_master_startup(
                 fix.clone(),
             );
         }
+
         // If `provision` has nothing to write, a third-party file must be overriding the drop-in.
         let provision_rewrites = context
             .drift
@@ -182,6 +188,7 @@ fn check_effective_master_unit(
     if checkup.master_unit.is_empty() {
         return;
     }
+
     // PIDFile has no effect with any other type. systemd 219 (EL7) keeps the package's value even
     // though a drop-in clears it.
     if value("Type") == "forking" {
@@ -189,6 +196,7 @@ fn check_effective_master_unit(
         findings.add_with_fix(&pair::UNIT_PACKAGED, name, message, "Type=simple", fix);
         return;
     }
+
     // A value that cannot be parsed is not reported.
     let limit = |key: &str| checkup::parse_systemd_timespan(value(key)).ok();
     let mut problems = Vec::new();
@@ -200,6 +208,7 @@ fn check_effective_master_unit(
     if !matches!(value("Restart"), "" | "no") {
         problems.push(format!("Restart={}", value("Restart")));
     }
+
     let expected = "no start or stop timeout, Restart=no";
     if problems.is_empty() {
         findings.add_ok(
@@ -228,6 +237,7 @@ pub fn check_mtu(context: &DoctorContext, findings: &mut Findings) {
             by_mtu.entry(*mtu).or_default().push(name);
         }
     }
+
     let expected = "one MTU on the whole network";
     match by_mtu.len() {
         0 => {}
@@ -246,6 +256,7 @@ pub fn check_mtu(context: &DoctorContext, findings: &mut Findings) {
                 expected,
                 fix,
             );
+
             // TCP negotiates the segment size, and clients behind a tunnel or in another network
             // permanently have another MTU. So it is only a warning if the masters differ.
             let is_master = |name: &&str| {
@@ -256,6 +267,7 @@ pub fn check_mtu(context: &DoctorContext, findings: &mut Findings) {
             }
         }
     }
+
     for (name, checkup) in checkups {
         if let (Some((true, false)), Some((interface, mtu))) = (checkup.pings, &checkup.mtu) {
             let message =
@@ -337,6 +349,7 @@ pub fn check_inventory_drift(context: &DoctorContext, findings: &mut Findings) {
                 &refusal.fix,
             );
         }
+
         if !drift.stages.is_empty() {
             let changes: Vec<String> = drift
                 .stages
@@ -357,6 +370,7 @@ pub fn check_inventory_drift(context: &DoctorContext, findings: &mut Findings) {
             );
         }
     }
+
     if !context.drift.is_empty()
         && context.drift.iter().all(|drift| drift.stages.is_empty() && drift.refusal.is_none())
     {

@@ -18,6 +18,7 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
     else {
         return;
     };
+
     let used = master_report.info.memory.max(1);
     let expected = "enough for three months";
     for view in context.report.nodes.iter().filter(|view| view.has_role(NodeRole::Master)) {
@@ -33,10 +34,12 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
             );
             findings.add(&node::MEMORY_LOW, &view.name, message, expected);
         }
+
         // The data on the volume grows in proportion to mfsmaster's memory.
         let Some(space) = view.agent.as_ref().and_then(|agent| agent.space.as_ref()) else {
             continue;
         };
+
         let stored = space.total_mib.saturating_sub(space.free_mib + space.reserve_mib);
         let days = (space.free_mib * used).checked_div(stored * growth);
         if let Some(days) = days.filter(|days| *days < WARNING_HORIZON_DAYS) {
@@ -47,6 +50,7 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
             findings.add(&ha_agent::VOLUME_LOW, &view.name, message, expected);
         }
     }
+
     findings.add_ok_if_none(
         CLUSTER,
         "memory and metadata volume are large enough for three more months",

@@ -26,6 +26,7 @@ pub fn check_firewall_and_selinux(
             "nothing denied",
         );
     }
+
     let Some(facts) = facts_of(context.state, &node.name) else { return };
     match firewall::find_closed_openings(context.cluster, node, &facts.firewall) {
         // For a firewall that mfsctl does not understand, only search the rules for VRRP and the
@@ -98,6 +99,7 @@ pub fn seems_to_block_vrrp(rules: &[String], peer: Ipv4Addr) -> bool {
             .any(|start| line.starts_with(start));
         policy || final_drop
     };
+
     let allows = |line: &String| {
         let accept = line.contains("ACCEPT") || line.contains("accept");
         let protocol =

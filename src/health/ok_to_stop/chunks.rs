@@ -115,6 +115,7 @@ fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> Chec
         let fix = "try again in a few seconds: a chunkserver is connecting or disconnecting";
         return CheckResult::inconclusive("the master is still counting chunks", expected, fix);
     }
+
     let at_risk = format!("{} missing, {} endangered", totals.missing, totals.endangered);
     let measured = format!("{at_risk}, {} under goal", totals.undergoal);
     if is_down && totals.missing == 0 {
@@ -125,6 +126,7 @@ fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> Chec
             "",
         );
     }
+
     CheckResult {
         stable_measurement: Some(at_risk),
         ..CheckResult::new(
@@ -145,10 +147,12 @@ fn check_other_chunkservers_connected(
     let count = report.with_role(NodeRole::Chunkserver).filter(stays).count();
     let mut disconnected: Vec<String> =
         report.disconnected_chunkservers().filter(stays).map(|n| n.name.clone()).collect();
+
     // Chunkservers that only the master knows count too, because their chunks are unavailable.
     disconnected.extend(
         report.unknown_chunkservers().filter(|s| !s.connected).map(|s| s.address.to_string()),
     );
+
     let fix = "bring it back first (`mfsctl start NODE`); if it is permanently lost, remove it \
                (`mfsctl node remove NODE`)";
     CheckResult::fail_if_any(
@@ -181,6 +185,7 @@ fn check_no_chunk_unreadable(master_report: &MasterReport, risk: ChunksAtRisk) -
             format_bounds(risk.single_copy)
         ),
     };
+
     let fix = if risk.single_copy.max > 0 {
         "give files with goal 1 a second replica (`mfsctl goal set 2 PATH --recursive --wait`), or \
          accept that they cannot be read meanwhile"
@@ -210,6 +215,7 @@ fn check_chunkservers_remain(
         ),
         None => format!("{count} remain"),
     };
+
     CheckResult::new(
         count > 0 && !first.is_some_and(CopyLoss::leaves_no_copies),
         measured,
@@ -254,6 +260,7 @@ fn estimate_chunks_at_risk(
         .filter(|s| s.connected)
         .map(|s| u64::from(s.chunks))
         .sum();
+
     let in_table: u64 =
         chunk_matrix_cells(table).map(|(_, present, count)| present as u64 * count).sum();
     // A server that has just connected reports no chunks for a while, so its count cannot be
@@ -263,6 +270,7 @@ fn estimate_chunks_at_risk(
     if stopped_count == 0 {
         return ChunksAtRisk::default();
     }
+
     let is_in_use = |goal: usize| goal > 0;
     // Copies on the stopping servers that cannot belong to other chunks must be the only copies of
     // their chunks.
@@ -280,6 +288,7 @@ fn estimate_chunks_at_risk(
             0
         }
     };
+
     let upper_bound = |losses: &dyn Fn(usize, usize) -> Option<usize>| {
         max_affected_chunks(table, stopped_count, budget, losses)
     };

@@ -24,11 +24,13 @@ pub(super) fn check_metalogger_stop(
             .any(|n| request.stops_role(n, NodeRole::Metalogger))
             .then(|| silent_master_result(expected));
     }
+
     let connected: Vec<&NodeView> =
         report.with_role(NodeRole::Metalogger).filter(|n| report.metalogger(n).is_some()).collect();
     let remaining =
         connected.iter().filter(|n| !request.stops_role(n, NodeRole::Metalogger)).count();
     impact.metaloggers_left = remaining;
+
     let fix = "start another metalogger first, or stop fewer at once";
     (remaining < connected.len()).then(|| {
         CheckResult::new(
@@ -58,15 +60,18 @@ pub(super) fn check_client_stop(
     if stopping.is_empty() {
         return None;
     }
+
     let expected = "no file open through its mounts";
     if report.master_report().is_none() {
         return Some(silent_master_result(expected));
     }
+
     impact.open_files = stopping
         .iter()
         .filter(|node| !node.facts.mounts_idle)
         .map(|node| report.open_file_count(node))
         .sum();
+
     let mounts = impact.mounts.len();
     let measured = format!("{mounts} mounts, {} files open", impact.open_files);
     let fix = "stop the processes that use the mounts first (`mfsctl stop NODE` lists them), or \

@@ -90,6 +90,7 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
             fix,
         );
     };
+
     let serves = |n: &NodeView| {
         n.is_primary() == Some(true)
             || n.vip_present == Some(true)
@@ -112,6 +113,7 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
         let fix = format!("switch over first: `mfsctl switchover --to {}`", remaining.name);
         return CheckResult::new(false, measured, expected, fix);
     }
+
     if !remaining.reachable {
         let reason = remaining.unreachable_reason.as_deref().unwrap_or_default();
         return CheckResult::inconclusive(
@@ -120,6 +122,7 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
             "fix the connection to it first",
         );
     }
+
     let disk = remaining.drbd.as_ref().map(|d| &d.disk);
     let safe = serves(remaining) && disk == Some(&DrbdDataState::UpToDate);
     let disk =
@@ -166,6 +169,7 @@ fn check_quorum_remains(
             "",
         );
     }
+
     let measured = match (remaining >= needed, peer_stays) {
         (true, _) => format!("{remaining} of {total} reachable witnesses are left"),
         (false, true) => format!(
@@ -175,6 +179,7 @@ fn check_quorum_remains(
             format!("{remaining} of {total} are left: the remaining master would reboot itself")
         }
     };
+
     let fix = match total {
         1 | 2 => {
             "stop one machine at a time, while both masters are in sync and the other machines run"

@@ -65,6 +65,7 @@ pub(super) fn check_old_master_is_standby(_: &CheckContext, now: &CheckContext) 
     let Some(view) = now.node_view(now.from).filter(|v| v.reachable) else {
         return CheckResult::unknown(&now.from.name, expected, SEE_STATUS_AND_LOGS);
     };
+
     let unfit = ("unfit", !view.agent.as_ref().is_some_and(|a| a.healthy));
     let remaining: Vec<&str> = active_role_parts(view)
         .into_iter()

@@ -72,6 +72,7 @@ pub(super) fn check_single_active_master(context: &CheckContext) -> CheckResult 
         join_or_nobody(&vip),
         join_or_nobody(&running)
     );
+
     let passed =
         primary == from && vip == from && running == from && masters.iter().all(|n| n.reachable);
     let fix = context.report.pending_vip_change_fix().unwrap_or_else(|| {
@@ -102,6 +103,7 @@ pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
             "fix the connection to it first",
         );
     }
+
     let healthy = view.agent.as_ref().is_some_and(|a| a.healthy);
     let mut obstacles: Vec<_> = view
         .agent
@@ -123,6 +125,7 @@ pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
             unready_standby_fix(name, &obstacles),
         );
     }
+
     let note = view.agent.as_ref().map_or("no agent", |a| a.note.as_str());
     let fix = format!("a fault expires within minutes; `mfs-ha status` on {name} shows details");
     CheckResult::new(healthy, format!("{name}: {note}"), expected, fix)
@@ -148,6 +151,7 @@ pub(super) fn check_replication_in_sync(context: &CheckContext) -> CheckResult {
             format!("{}: {} {}/{}{sync}", node.name, drbd.connection, drbd.disk, drbd.peer_disk),
         ))
     };
+
     match (describe(context.from), describe(context.to)) {
         (Some((from_in_sync, from)), Some((to_in_sync, to))) => CheckResult::new(
             from_in_sync && to_in_sync,
@@ -169,6 +173,7 @@ pub(super) fn check_ha_agents_running(context: &CheckContext) -> CheckResult {
         let Some(facts) = context.facts(node) else {
             return CheckResult::unreachable(&node.name, expected);
         };
+
         // A keepalived that was started by hand takes part in elections like the unit's, and it can
         // only be replaced after a switchover.
         let runs = |unit: &str, fact: &UnitFacts| {
@@ -192,6 +197,7 @@ pub(super) fn check_ha_agents_running(context: &CheckContext) -> CheckResult {
             );
         }
     }
+
     CheckResult::fail_if_any(
         "not running",
         &missing,
@@ -208,6 +214,7 @@ pub(super) fn check_standby_mount_point_empty(context: &CheckContext) -> CheckRe
     let Some(facts) = context.facts(context.to) else {
         return CheckResult::unreachable(&context.to.name, expected);
     };
+
     let mount_point = &context.cluster.mount_point;
     if let Some(mount) = facts.mounts.mounted_at(mount_point) {
         return CheckResult::new(
@@ -217,6 +224,7 @@ pub(super) fn check_standby_mount_point_empty(context: &CheckContext) -> CheckRe
             "unmount it on that node",
         );
     }
+
     let entries = facts.mounts.dir_entries.get(mount_point).cloned().unwrap_or_default();
     let measured = if entries.is_empty() {
         format!("{mount_point} of {} is empty", context.to.name)
@@ -279,6 +287,7 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
         return CheckResult::unreachable("a master", expected);
     };
+
     let from_packages = &from.packages;
     let to_packages = &to.packages;
     let differences = version_differences(from_packages, to_packages);
@@ -291,6 +300,7 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
         result.fix += ". Before a switchover without that command, run `mfsctl backup-meta`";
         return result;
     }
+
     if differences.is_empty() {
         return CheckResult::new(
             true,
@@ -302,10 +312,12 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
             "",
         );
     }
+
     let measured = differences.join("; ");
     if compatible {
         return CheckResult::passed_with_caveat(measured, "each can take over from the other");
     }
+
     let fix = if forward == Some(true) && backward == Some(false) {
         let from = &context.from.name;
         let to = &context.to.name;
@@ -341,6 +353,7 @@ pub fn check_metadata_format_reversible(
     if can_read_metadata_of(running_version, parse_package_version(installed)?) {
         return None;
     }
+
     let name = &node.name;
     let version = upstream_version(installed);
     let fix = format!(
@@ -378,6 +391,7 @@ pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
         return CheckResult::unreachable("a master", expectation);
     };
+
     let resource = ha_layout::drbd_resource_file(context.cluster);
     // A master's configuration as a chunkserver or metalogger is specific to that node and is not
     // compared.
@@ -389,6 +403,7 @@ pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
         ha_layout::HA_SCRIPT,
         resource.as_str(),
     ];
+
     let content = |facts: &HostFacts, path: &str| {
         facts.files.content(path).map(|text| {
             if path == ha_layout::DRBD_COMMON {
@@ -398,10 +413,12 @@ pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
             }
         })
     };
+
     // If `provision` has updated only one master so far, each can still take over from the other.
     let versions = content(from, ha_layout::HA_SCRIPT).zip(content(to, ha_layout::HA_SCRIPT));
     let other_version =
         versions.is_some_and(|(one, two)| script_generation(&one) != script_generation(&two));
+
     // DRBD 8.4 and 9 need different resource files. The state of the replication shows whether the
     // two are compatible.
     let other_drbd =
@@ -411,6 +428,7 @@ pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
     };
     let differs = |path: &&str| content(from, path) != content(to, path) && !may_differ(path);
     let mut differing: Vec<&str> = shared.into_iter().filter(differs).collect();
+
     // If the next master had another virtual IP than the nodes know, they would not find it.
     differing.extend(
         configured_vip(from)
@@ -418,6 +436,7 @@ pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
             .filter(|(one, other)| one != other)
             .map(|_| ha_layout::HA_CONF),
     );
+
     let ok_message =
         if other_version { "only the version of the HA agent differs" } else { "no difference" };
     let fix = "`mfsctl provision --diff --dry-run` shows it, `mfsctl provision` corrects it";
@@ -431,6 +450,7 @@ pub(super) fn check_standby_configuration_accepted(context: &CheckContext) -> Ch
     let Some(to) = context.facts(context.to) else {
         return CheckResult::unreachable(&context.to.name, expected);
     };
+
     let name = &context.to.name;
     match &to.ha_agent.trial {
         Some(tried) if !tried.rejections.is_empty() => {
@@ -470,6 +490,7 @@ pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
     let Some(facts) = context.facts(context.from) else {
         return CheckResult::unreachable(&context.from.name, "twice the size of the metadata");
     };
+
     // The next master writes a whole new file while it keeps the old one.
     let files = &facts.moosefs.data.files;
     let metadata_size = files
@@ -478,6 +499,7 @@ pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
         .map(|(_, f)| f.size)
         .max()
         .unwrap_or(0);
+
     // The file that mfsmaster is saving soon replaces an older one, so its size counts as free.
     // With large metadata, saving takes many minutes of each hour.
     let partial_save_size = files.get("metadata.mfs.back.tmp").map_or(0, |file| file.size);
@@ -494,6 +516,7 @@ pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
             fix,
         );
     }
+
     match facts.system.free.get(&context.cluster.mount_point).map(|free| free + partial_save_size) {
         Some(free) => CheckResult::new(
             free >= metadata_size * 2,
@@ -521,6 +544,7 @@ pub(super) fn check_last_metadata_save(context: &CheckContext) -> CheckResult {
     let Some(info) = context.master_report().map(|t| &t.info) else {
         return CheckResult::unknown("the last metadata save", expected, "see master-answers");
     };
+
     let failed = info.last_save_status == moosefs::protocol::MetadataSaveStatus::Checksum;
     let measured = match (failed, info.last_save_time) {
         (true, _) => "saving failed: the master has only a checksum".to_owned(),
@@ -560,6 +584,7 @@ pub(super) fn check_metaloggers_current(context: &CheckContext) -> CheckResult {
     if context.master_report().is_none() {
         return CheckResult::unknown("the metaloggers' state", expected, "see master-answers");
     }
+
     let id = context.metadata_id(context.from);
     let mut faults = Vec::new();
     for view in context.report.with_role(NodeRole::Metalogger) {
@@ -578,6 +603,7 @@ pub(super) fn check_metaloggers_current(context: &CheckContext) -> CheckResult {
             _ => faults.push(format!("{} has no full copy yet", view.name)),
         }
     }
+
     let count = context.report.with_role(NodeRole::Metalogger).count();
     let fix = "restart the metalogger (`systemctl restart moosefs-metalogger`): it downloads a \
                full copy when it starts";

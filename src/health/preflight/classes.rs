@@ -37,6 +37,7 @@ pub fn check_new_class_labels(class: &StorageClass, servers: &[ChunkserverInfo])
     else {
         return check_no_copy_loss(loss.as_slice());
     };
+
     let text = &word.text;
     let labels = word.labels.join(" and ");
     let first = word.labels.first().map(String::as_str).unwrap_or_default();
@@ -72,6 +73,7 @@ mod tests {
             );
             (result.passed, result.measured)
         };
+
         for fine in ["2", "9", "A,B", "AB", "D,A"] {
             assert!(check(fine).0, "{fine}");
         }
@@ -99,6 +101,7 @@ mod tests {
                     .to_owned()
             )
         );
+
         let fix = check_new_class_labels(
             &StorageClass::new("new", ChunkPlacement::parse("SSD").unwrap()),
             &servers,

@@ -59,6 +59,7 @@ pub fn run_removal_checks(context: &RemovalContext) -> Vec<CheckResult> {
     let node = context.node;
     let whole_node = context.disk.is_none();
     let is_chunkserver = node.has_role(NodeRole::Chunkserver);
+
     // A dead or empty disk has no chunks that other chunkservers must take.
     let moves_chunks = is_chunkserver && (whole_node || context.bytes_to_move() != Some(0));
     let checks = [
@@ -101,6 +102,7 @@ pub fn run_removal_checks(context: &RemovalContext) -> Vec<CheckResult> {
             by_master(check_another_metalogger_runs),
         ),
     ];
+
     checks
         .into_iter()
         .filter(|(_, applies, _)| *applies)
@@ -206,6 +208,7 @@ impl<'a> RemovalContext<'a> {
                 if is_marked { 0 } else { self.bytes_to_move()? }
             }
         };
+
         let marked = || master_report.chunkservers.iter().filter(|s| master_report.is_draining(s));
         let bytes: u64 = marked().map(|s| s.removal_used).sum();
         let chunks: u64 = marked().map(|s| u64::from(s.removal_chunks)).sum();
@@ -231,6 +234,7 @@ impl<'a> RemovalContext<'a> {
         let Some(disks) = self.node_view().and_then(|v| v.disks.as_ref()) else {
             return DrainProgress::Unmarked;
         };
+
         // A dead disk never gets the removal mark: at the reload, 3.0.97 drops it from its list and
         // later versions report it as invalid (mfschunkserver/hddspacemgr.c, `hdd_parseline`). Its
         // copies count as gone.
@@ -241,6 +245,7 @@ impl<'a> RemovalContext<'a> {
         if !affected_disks.iter().all(|d| d.marked_for_removal && !d.scanning) {
             return DrainProgress::Unmarked;
         }
+
         // The chunkserver notifies the master some seconds after it has applied the mark. Until
         // then it looks as if no chunks remained.
         if server.removal_chunks == 0 && affected_disks.iter().any(|d| d.chunks > 0) {
@@ -345,6 +350,7 @@ fn check_enough_chunkservers(
         ),
         false => (goal, "the highest goal in use", "lower the goal"),
     };
+
     let others = context.other_chunkservers(master_report).filter(|s| s.accepts_copies()).count();
     let losses: Vec<CopyLoss> = context
         .copy_losses(master_report)
@@ -357,6 +363,7 @@ fn check_enough_chunkservers(
             ..classes::check_no_copy_loss(&losses)
         };
     }
+
     let fix = format!(
         "add a chunkserver first, or {alternative} (`mfsctl goal set`); to move data between the \
          disks of one server use `mark: '<'`"
@@ -393,11 +400,13 @@ fn check_space_elsewhere(context: &RemovalContext, master_report: &MasterReport)
             fix,
         );
     };
+
     let free: u64 = context
         .other_chunkservers(master_report)
         .filter(|s| s.accepts_copies())
         .map(|s| s.total.saturating_sub(s.used))
         .sum();
+
     // A tenth stays free, because chunks differ in size and copies must be on different servers.
     let usable = free / 10 * 9;
     CheckResult::new(
@@ -565,6 +574,7 @@ mod tests {
             ["enough-chunkservers"],
             "two stay, one chunk wants three"
         );
+
         fixture.report.master_report_mut().chunks.table[3][3] = 0;
         fixture.report.master_report_mut().chunks.max_erasure_parts = 5;
         assert_eq!(
@@ -572,16 +582,19 @@ mod tests {
             ["enough-chunkservers"],
             "two stay, and the parts of a chunk need five"
         );
+
         fixture.report.master_report_mut().chunks.max_erasure_parts = 0;
         fixture.report.master_report_mut().chunks.all.undergoal = 1;
         assert_eq!(fixture.failed_checks("node3", None), ["chunks-whole"]);
         fixture.report.master_report_mut().chunks.all.undergoal = 0;
         fixture.report.master_report_mut().chunks.progress.connecting = true;
         assert_eq!(fixture.failed_checks("node3", None), ["chunks-whole"]);
+
         fixture.report.master_report_mut().chunks.progress.connecting = false;
         for server in &mut fixture.report.master_report_mut().chunkservers {
             server.used = 600_000_000;
         }
+
         assert_eq!(fixture.failed_checks("node3", None), ["space-elsewhere"]);
         let away = &mut fixture.report.master_report_mut().chunkservers[1];
         away.connected = false;
@@ -599,11 +612,13 @@ mod tests {
         fixture.add_second_disk();
         let master_report = fixture.report.master_report_mut();
         master_report.chunks.regular.undergoal = 9;
+
         let other = &mut master_report.chunkservers[1];
         other.removal = DiskRemovalState::InProgress;
         other.removal_used = 1_100_000_000;
         other.removal_chunks = 9;
         assert_eq!(fixture.failed_checks("node3", None), ["space-elsewhere"]);
+
         fixture.report.master_report_mut().chunkservers[1].removal = DiskRemovalState::Ready;
         assert!(fixture.failed_checks("node3", None).is_empty(), "all of it has moved");
         // On the same chunkserver, its other disks count too, and this disk counts only once.
@@ -666,6 +681,7 @@ mod tests {
                 && !ACCEPTABLE_CHECKS.contains(&CheckName::EnoughChunkservers)
         );
         assert!(fixture.failed_checks("node4", None).is_empty());
+
         fixture.report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes =
             [LabelMode::Strict; 4];
         assert_eq!(
@@ -673,6 +689,7 @@ mod tests {
             ["enough-chunkservers"],
             "its copies would stay there for ever"
         );
+
         fixture.report.master_report_mut().chunkservers[0].connected = false;
         assert!(fixture.failed_checks("node3", None).is_empty(), "it is gone already");
     }
@@ -749,14 +766,17 @@ mod tests {
             DrainProgress::Counting,
             "five chunks are there, and the master was not told of the mark"
         );
+
         fixture.report.master_report_mut().chunkservers[0].removal_chunks = 5;
         fixture.report.master_report_mut().chunks.regular.undergoal = 4;
         fixture.report.master_report_mut().chunks.regular.endangered = 1;
         assert_eq!(drain(&fixture), DrainProgress::Remaining(5));
+
         fixture.report.master_report_mut().chunks.regular.undergoal = 0;
         fixture.report.master_report_mut().chunks.regular.endangered = 0;
         fixture.report.master_report_mut().chunkservers[0].removal = DiskRemovalState::InProgress;
         assert_eq!(drain(&fixture), DrainProgress::Counting);
+
         fixture.report.master_report_mut().chunkservers[0].removal = DiskRemovalState::Ready;
         assert_eq!(drain(&fixture), DrainProgress::Done);
         fixture.report.master_report_mut().chunkservers[0].connected = false;
@@ -778,16 +798,19 @@ mod tests {
             DrainProgress::Unmarked,
             "the chunkserver has not read the mark"
         );
+
         fixture.report.node_mut("node3").disks.as_mut().unwrap()[1].invalid = true;
         assert_eq!(drain(&fixture), DrainProgress::Done);
         fixture.report.node_mut("node3").disks.as_mut().unwrap().pop();
         assert_eq!(drain(&fixture), DrainProgress::Done, "3.0.97 does not list it");
+
         fixture.report.master_report_mut().chunks.table[3][3] = 1;
         assert!(
             fixture.failed_checks("node3", Some("/mnt/mfs2")).is_empty(),
             "nothing moves, however few others there are"
         );
         assert_eq!(fixture.failed_checks("node3", Some("/mnt/mfs1")), ["enough-chunkservers"]);
+
         fixture.report.master_report_mut().chunks.table[3][3] = 0;
         fixture.report.master_report_mut().chunks.regular.missing = 1;
         assert_eq!(drain(&fixture), DrainProgress::Remaining(1));

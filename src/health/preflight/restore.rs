@@ -17,11 +17,13 @@ pub(super) fn check_restore_target_usable(context: &CheckContext) -> CheckResult
     {
         return CheckResult::new(false, refusal.found, expected, refusal.fix);
     }
+
     let Some(drbd) = context.facts(context.to).and_then(|f| f.drbd.resource(context.cluster))
     else {
         let fix = format!("run `mfsctl provision --limit {} --only storage,drbd`", context.to.name);
         return CheckResult::unknown(&format!("the volume on {}", context.to.name), expected, fix);
     };
+
     let passed = drbd.disk == DrbdDataState::UpToDate
         && (drbd.role == DrbdResourceRole::Primary
             || drbd.peer_role != DrbdResourceRole::Primary
@@ -49,6 +51,7 @@ pub(super) fn check_no_split_brain(context: &CheckContext) -> CheckResult {
         .iter()
         .flatten()
         .any(|drbd| drbd.resource(context.cluster).is_some_and(|r| r.connection.is_connected()));
+
     // A logged refusal is obsolete once one of the volumes has been replaced.
     let has_diverged = !is_connected
         && masters.iter().flatten().any(|drbd| drbd.has_refused_diverged_peer())
@@ -60,6 +63,7 @@ pub(super) fn check_no_split_brain(context: &CheckContext) -> CheckResult {
     } else {
         has_diverged.then_some("DRBD refused their last connection: their data differ")
     };
+
     CheckResult::new(
         problem.is_none(),
         problem.unwrap_or("they do not refuse each other"),
@@ -84,6 +88,7 @@ pub(super) fn check_target_ha_agent_running(context: &CheckContext) -> CheckResu
             "run `mfsctl start` first: otherwise no master would serve the restored metadata",
         );
     }
+
     let stopped: Vec<&str> =
         [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT]
             .into_iter()
@@ -128,6 +133,7 @@ pub(super) fn check_no_chunk_missing(_: &CheckContext, now: &CheckContext) -> Ch
     let Some(master_report) = now.master_report() else {
         return CheckResult::unknown("the chunks' state", expected, "see `mfsctl status`");
     };
+
     let disconnected: Vec<&str> =
         now.report.disconnected_chunkservers().map(|n| n.name.as_str()).collect();
     let fix = match disconnected.as_slice() {
@@ -144,6 +150,7 @@ pub(super) fn check_no_chunk_missing(_: &CheckContext, now: &CheckContext) -> Ch
             )
         }
     };
+
     CheckResult::new(
         master_report.chunks.all.missing == 0,
         format!("{} missing", master_report.chunks.all.missing),

@@ -24,6 +24,7 @@ pub(super) fn check_metadata_saved_completely(
             "see `mfsctl logs masters --unit ha`",
         );
     };
+
     let mut tokens = save_status.split(' ');
     let status = tokens.next();
     let saved_version = tokens.next().and_then(|w| w.parse::<u64>().ok());

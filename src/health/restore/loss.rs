@@ -52,6 +52,7 @@ pub(super) fn find_unread_changes(
         matches!(newest.content, FileSummary::Unread(_))
             .then(|| format!("{} of the {}", newest.name, source.describe_location()))
     };
+
     let unread_side = evidence.unread_side.as_ref().map(|node| format!("the volume on {node}"));
     unread_side.or_else(|| {
         sources
@@ -75,6 +76,7 @@ pub(super) fn compute_restore_loss(
     if newest.next > chosen.next_version {
         loss.changes = Some(ChangeRange { from: chosen.next_version, to: newest.next - 1 });
     }
+
     let source = &sources[base];
     let file = source.contents.as_ref().ok().and_then(|d| d.file(&chosen.base));
     let clean = file.is_some_and(|f| f.kind == MetadataFileKind::Current);
@@ -119,6 +121,7 @@ pub(super) fn describe_unconfirmed_end(
                 || version_after_last_change(directory, reach) + u64::from(torn)
                     >= chosen.next_version)
     };
+
     let mut volumes = sources
         .iter()
         .zip(reach)
@@ -132,6 +135,7 @@ pub(super) fn describe_unconfirmed_end(
             chosen.next_version
         ));
     }
+
     // A copy of the volume, such as one from an interrupted restore, cannot confirm the volume.
     let is_copy =
         |n: usize| sources[n].is_volume_or_its_copy() && sources[base].is_volume_or_its_copy();
@@ -169,6 +173,7 @@ pub(super) fn describe_diverged_history(
         (other_last.id <= last.id && other_last.time > last.time + 1)
             .then_some((other_last, source))
     });
+
     later.max_by_key(|(other_last, _)| other_last.time).map(|(other_last, source)| {
         format!(
             "the {} has later changes of another history, up to change {}: they will be missing; \

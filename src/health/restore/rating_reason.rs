@@ -31,6 +31,7 @@ pub(super) fn explain_source_rating(
             reason
         };
     };
+
     let mut remarks = Vec::new();
     match is_extension {
         Some(true) => remarks.push(extension_remark.to_owned()),
@@ -53,12 +54,14 @@ pub(super) fn explain_source_rating(
             .to_owned(),
         );
     }
+
     if !reach.torn.is_empty() {
         remarks.push(format!(
             "{} ends with an incomplete line, which is removed from a working copy",
             reach.torn.join(", ")
         ));
     }
+
     if let Some(gap) = reach.missing {
         remarks.push(format!("it lacks changes {gap}, so later changes cannot be used"));
     }
@@ -71,6 +74,7 @@ pub(super) fn explain_source_rating(
              from there on"
         ));
     }
+
     for name in damaged {
         remarks.push(format!("{name} is damaged inside or could not be read"));
     }
@@ -88,6 +92,7 @@ fn explain_missing_metadata(directory: &MetadataDirectory, id: Option<u64>) -> S
     if let Some(foreign) = describe_foreign_metadata(directory, id) {
         return foreign;
     }
+
     let mut broken = directory.files.iter().filter(|f| f.kind.is_restore_base()).map(|f| match &f
         .content
     {
@@ -105,6 +110,7 @@ fn explain_missing_metadata(directory: &MetadataDirectory, id: Option<u64>) -> S
         }
         _ => format!("{} cannot be used", f.name),
     });
+
     if let Some(broken) = broken.next() {
         return broken;
     }

@@ -48,6 +48,7 @@ pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
             findings.cap_last_severity(Severity::Notice);
         }
     }
+
     findings.add_ok_if_none(
         CLUSTER,
         format!("{} storage classes in use have their chunkservers", used().count()),
@@ -118,6 +119,7 @@ mod tests {
         };
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].keep_on =
             ChunkPlacement::parse("A,S").unwrap();
+
         let (severity, message, fix) = faults(&report);
         assert_eq!(severity, Severity::Warning);
         assert_eq!(
@@ -126,23 +128,28 @@ mod tests {
              (1900 files)"
         );
         assert!(fix.starts_with("assign these labels to chunkservers"), "{fix}");
+
         // The inventory gives them already.
         for (node, label) in report.inventory.nodes[2..].iter_mut().zip(["A", "A", "S"]) {
             node.chunkserver.insert("LABELS".into(), label.into());
         }
+
         assert!(faults(&report).2.starts_with("`mfsctl provision --only chunkservers`"));
         report.master_report_mut().chunkservers[2].labels = "S".to_owned();
         assert_eq!(faults(&report).0, Severity::Ok);
+
         // The master has forgotten the labels of one that is away.
         let away = &mut report.master_report_mut().chunkservers[2];
         away.connected = false;
         away.labels = String::new();
+
         let (severity, message, fix) = faults(&report);
         assert_eq!(
             (severity, fix.as_str()),
             (Severity::Notice, "bring node5 back, or free up disk space")
         );
         assert!(message.ends_with("until node5 can accept replicas again"), "{message}");
+
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes =
             [LabelMode::Strict; 4];
         assert!(faults(&report).1.contains("1 instead of 2 replicas"));

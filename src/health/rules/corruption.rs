@@ -18,6 +18,7 @@ pub fn check_volume_corruption(report: &ClusterReport, findings: &mut Findings) 
         }
         return;
     };
+
     let origin = match &record.origin {
         Some((time, node)) => format!("{node} recorded on {}", time.strftime("%Y-%m-%d %H:%M UTC")),
         None => "a master has recorded".to_owned(),

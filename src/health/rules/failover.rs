@@ -38,6 +38,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
     let reachable: Vec<&NodeView> = reachable_masters(report).collect();
     let unreachable: Vec<&NodeView> =
         report.with_role(NodeRole::Master).filter(|n| !n.reachable).collect();
+
     // A running mfsmaster may still be loading the metadata.
     if reachable.is_empty()
         || reachable.iter().any(|n| n.is_primary() == Some(true) && n.master_running == Some(true))
@@ -56,6 +57,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
             join_node_names(&reachable)
         ));
     }
+
     let pause = reachable.iter().find_map(|n| Some((&n.name, n.agent.as_ref()?.hold.as_ref()?)));
     // Resolving a split brain requires both masters.
     let needs_both = pause.is_some_and(|(_, hold)| {
@@ -70,6 +72,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
             "automatic failover is paused on {node}, so no master takes over: {fix}"
         ));
     }
+
     // One master was stopped on purpose, and the other one has a fault of its own.
     if let Some(stopped) =
         reachable.iter().find(|n| n.agent.as_ref().is_some_and(HaAgentView::is_stopped_by_operator))
@@ -80,6 +83,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
              start {name}`"
         ));
     }
+
     if reachable.iter().all(|n| n.facts.ha_agent.is_disk_rolled_back) {
         let name = &reachable[0].name;
         let prefix = unreachable
@@ -90,6 +94,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
             rollback_remedy(name)
         ));
     }
+
     // Both hold the same data: either may serve.
     let is_idle_secondary = |n: &&NodeView| {
         n.drbd.as_ref().is_some_and(|d| {
@@ -104,6 +109,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
                 .to_owned(),
         );
     }
+
     let ([standby], [active]) = (&reachable[..], &unreachable[..]) else { return None };
     if standby.is_primary() == Some(true) {
         return None;
@@ -111,6 +117,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
     if let Some(fix) = older_data::older_data_fix_for_master(standby) {
         return Some(fix.to_owned());
     }
+
     let prefix = if pause.is_some() {
         String::new()
     } else {
@@ -143,6 +150,7 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
                 "every state file can be read",
             );
         }
+
         if let Some(event) = node
             .facts
             .ha_agent
@@ -160,6 +168,7 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
                 findings.cap_last_severity(Severity::Warning);
             }
         }
+
         let stopped = node.local.as_ref().map(|l| l.stopped_units.as_slice()).unwrap_or_default();
         // The results of the standby's readiness check are reported below. If that check no longer
         // runs, a stopped unit is the reason.
@@ -185,6 +194,7 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         let message = format!("HA agent reports: {}", agent.note);
         // Settings that mfsmaster rejects have a rule of their own.
         let (rejections, obstacles): (Vec<PromotionObstacle>, Vec<PromotionObstacle>) = agent
@@ -276,6 +286,7 @@ pub fn unready_standby_fix(node: &str, obstacles: &[PromotionObstacle]) -> Strin
             _ => &[],
         }
     };
+
     let all_stages: BTreeSet<&str> = obstacles.iter().flat_map(stages).copied().collect();
     let recheck = format!("`mfs-ha prove` on {node} repeats the check immediately");
     if obstacles
@@ -286,6 +297,7 @@ pub fn unready_standby_fix(node: &str, obstacles: &[PromotionObstacle]) -> Strin
             "run `mfs-ha demote` on {node} to unmount the foreign file system; {recheck}"
         );
     }
+
     // A single manual check would hide for some minutes that the periodic check is not running.
     if all_stages.is_empty() && obstacles.iter().any(|obstacle| obstacle.kind == "look") {
         return format!(
@@ -293,6 +305,7 @@ pub fn unready_standby_fix(node: &str, obstacles: &[PromotionObstacle]) -> Strin
              minute"
         );
     }
+
     let mut steps = Vec::new();
     if !all_stages.is_empty() {
         steps.push(format!(
@@ -300,24 +313,28 @@ pub fn unready_standby_fix(node: &str, obstacles: &[PromotionObstacle]) -> Strin
             all_stages.into_iter().collect::<Vec<_>>().join(",")
         ));
     }
+
     if obstacles.iter().any(is_unreadable) {
         steps.push(format!(
             "if `dmesg` on {node} shows disk errors, replace the disk (`mfsctl docs replace master \
              disk`)"
         ));
     }
+
     if obstacles.iter().any(|obstacle| obstacle.kind == "fence") {
         steps.push(format!(
             "run `mfsctl provision --limit {node} --only packages,drbd,takeover`; if \
              usermode_helper is wrong, remove it from /etc/modprobe.d and reboot {node}"
         ));
     }
+
     if obstacles.iter().any(|obstacle| obstacle.kind == "votes") {
         steps.push(format!(
             "for the witnesses, {}",
             ha_agent::WITNESS_MAJORITY_LOST.fix_for_node(node)
         ));
     }
+
     steps.extend(
         obstacles
             .iter()
@@ -327,6 +344,7 @@ pub fn unready_standby_fix(node: &str, obstacles: &[PromotionObstacle]) -> Strin
     if steps.is_empty() {
         steps.push("fix the reported cause".to_owned());
     }
+
     steps.push(recheck);
     steps.join("; ")
 }
@@ -377,6 +395,7 @@ pub fn add_volume_space_finding(
             format!("the metadata volume is FULL: {usage}; writing changes will soon fail"),
         ),
     };
+
     if in_sync {
         return findings.add(definition, node, message, expected);
     }
@@ -467,6 +486,7 @@ pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
             fix,
         );
     }
+
     // Witnesses that a standby cannot reach appear among the obstacles to its promotion.
     for node in reachable_masters(report).filter(|n| n.is_primary() == Some(true)) {
         let Some((answering, total)) = node.facts.ha_agent.witnesses else { continue };
@@ -512,6 +532,7 @@ fn check_witness_count(report: &ClusterReport, findings: &mut Findings) {
             return findings.add_ok(CLUSTER, format!("there are {count} witnesses"), "3 or more");
         }
     };
+
     let message = format!(
         "{count}: a master keeps serving if any one machine fails; if a master and {witness} are \
          down together, the other master may stop until one of them is back"

@@ -35,6 +35,7 @@ pub fn check_group_commit(report: &ClusterReport, findings: &mut Findings) {
                 GROUP_COMMIT_OFF.fix_for_node(node)
             }
         };
+
         findings.add_with_fix(
             &GROUP_COMMIT_OFF,
             node,

@@ -26,6 +26,7 @@ pub fn diagnose_identity_conflict(
         .metadata_id
         .filter(|id| *id != cluster_id)
         .map(|id| ("the chunkserver's own file", id));
+
     if let Some((location, foreign_id)) = foreign.or(served) {
         let message = format!(
             "{location} belongs to another MooseFS (metadata id {foreign_id:016X}, this cluster \
@@ -33,6 +34,7 @@ pub fn diagnose_identity_conflict(
         );
         return Some((&moosefs::CHUNKS_OF_ANOTHER, message));
     }
+
     let twin = connected.iter().find(|other| {
         identity.server_id.is_some() && other.facts.identity.server_id == identity.server_id
     })?;

@@ -71,6 +71,7 @@ pub fn check_stray_metadata(report: &ClusterReport, findings: &mut Findings) {
                 move_away_fix,
             );
         }
+
         if local.has_metadata_template {
             let fix =
                 format!("run `rm {}/metadata.mfs.empty` on the node", report.inventory.data_path());
@@ -82,6 +83,7 @@ pub fn check_stray_metadata(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         if !local.metadata_in_package_dir.is_empty() {
             let message = format!(
                 "saved metadata outside the volume: {}",
@@ -89,6 +91,7 @@ pub fn check_stray_metadata(report: &ClusterReport, findings: &mut Findings) {
             );
             findings.add(&pair::METADATA_ELSEWHERE, name, message, "metadata on the volume only");
         }
+
         findings.add_ok_if_none(
             name,
             format!("nothing is hidden under {mount_point}"),
@@ -121,6 +124,7 @@ pub fn check_volume_sizes(report: &ClusterReport, findings: &mut Findings) {
              masters are connected"
                 .to_owned()
         };
+
         findings.add_with_fix(
             &pair::VOLUME_SIZES_DIFFER,
             CLUSTER,
@@ -152,11 +156,13 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
             .into_iter()
             .filter(differs)
             .collect();
+
     if !files.is_empty() {
         problems.push(format!("{} differs from that of {}", files.join(", "), from.name));
         fixes
             .push("run `mfsctl provision --limit masters --only master-config,serving`".to_owned());
     }
+
     let other_vip =
         |facts: &HostFacts| configured_vip(facts).filter(|_| !manages_vip(facts, report.vip));
     // The standby was offline when the address changed, or that run was interrupted. If both
@@ -167,6 +173,7 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
         problems.push(format!("it would assign the virtual IP {other}, not {}", report.vip));
         fixes.push("run `mfsctl provision`".to_owned());
     }
+
     let memory = standby.system.memory;
     let used = report.master_report().map_or(0, |master_report| master_report.info.memory);
     if memory > 0 && memory < used {
@@ -177,6 +184,7 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
         ));
         fixes.push("give the standby as much memory as the active master has".to_owned());
     }
+
     if let Some(id) =
         active.mounts.mounted_at(&report.mount_point).and(active.moosefs.data.filesystem_id())
         && let Some(copy_id) = standby
@@ -196,6 +204,7 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
             from.name
         ));
     }
+
     if let Some(obstacle) = standby_firewall_obstacle(report, from, to) {
         fixes.push(format!("run `mfsctl provision --limit {} --only firewall`", to.name));
         problems.push(obstacle.reason);
@@ -229,6 +238,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 fix += "; if somebody else changed the secrets, get the inventory with the new \
                         ones instead";
             }
+
             let expected = "the inventory's drbd.secret on both masters";
             findings.add_with_fix(
                 &pair::DRBD_SECRET_DIFFERS,
@@ -238,6 +248,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         for address in local.previous_vips.iter().filter(|_| !vip_moves) {
             findings.add(
                 &pair::VIP_EARLIER,
@@ -246,6 +257,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 "only the current virtual IP",
             );
         }
+
         if let Some(mode) = local.changelog_mode.as_ref().filter(|m| *m != "2") {
             let mode_text = if mode.is_empty() { "not set (0)" } else { mode };
             findings.add(
@@ -270,6 +282,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
             // others.
             findings.cap_last_severity(Severity::Notice);
         }
+
         if let Some(version) = &local.non_rotating_version {
             let message = format!("with MooseFS {version} changelogs are not rotated");
             findings.add(&pair::CHANGELOG_ENDLESS, name, message, "4.57.5 or later");
@@ -282,6 +295,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 "mfsexports.cfg beside mfsmaster.cfg",
             );
         }
+
         if view.has_role(NodeRole::Master)
             && view
                 .facts
@@ -297,6 +311,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 "the inventory's moosefs.auth in mfsmaster.cfg",
             );
         }
+
         if local.auth_matches == Some(false) {
             let expected = "the inventory's moosefs.auth in mfschunkserver.cfg";
             let master = report.master_report();
@@ -322,6 +337,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
             };
             findings.add(definition, name, message, expected);
         }
+
         if let Some(addresses) = wrong_vip_addresses_in_hosts(&report.inventory, &view.facts) {
             let expected = format!("{} for the master's name", report.vip);
             if let Some(other) = addresses.first() {
@@ -340,6 +356,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 findings.cap_last_severity(Severity::Notice);
             }
         }
+
         for (path, host) in &local.wrong_master_hosts {
             let expected = format!("the virtual IP {} by its name", report.vip);
             findings.add(
@@ -349,6 +366,7 @@ pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
                 expected,
             );
         }
+
         if view.has_role(NodeRole::Master) {
             check_alert_delivery(&report.inventory, view, findings);
         }
@@ -372,6 +390,7 @@ fn wrong_vip_addresses_in_hosts(cluster: &Cluster, facts: &HostFacts) -> Option<
     if ![moosefs_layout::CHUNKSERVER_CFG, moosefs_layout::METALOGGER_CFG].into_iter().any(by_name) {
         return None;
     }
+
     let address = |line: &str| {
         let mut words = line.split('#').next()?.split_whitespace();
         let address: Ipv4Addr = words.next()?.parse().ok()?;
@@ -388,6 +407,7 @@ fn check_alert_delivery(cluster: &Cluster, master: &NodeView, findings: &mut Fin
     let notify = &cluster.notify;
     let sender = master.facts.units.get(PATH_UNIT);
     let expected = "alerts reach everybody in `notify`";
+
     // Failures for recipients that are no longer configured stay recorded until the next boot.
     let is_configured = |recipient: &&String| {
         notify.to.contains(*recipient) || (*recipient == "webhook" && notify.webhook.is_some())
@@ -400,6 +420,7 @@ fn check_alert_delivery(cluster: &Cluster, master: &NodeView, findings: &mut Fin
         .filter(is_configured)
         .cloned()
         .collect();
+
     if !notify.is_empty() && sender.exists() && !sender.is_active() {
         let fix = format!("`systemctl start {PATH_UNIT}` on the node, and find out why it stopped");
         findings.add_with_fix(
@@ -432,6 +453,7 @@ pub fn check_chunk_directories(report: &ClusterReport, findings: &mut Findings) 
                 "every directory of the inventory",
             );
         }
+
         for path in &local.unmounted_disks {
             let mut fix = moosefs::DISK_NOT_MOUNTED.fix_for_node(name);
             if super::moosefs::needs_all_disks(report, view) {
@@ -449,6 +471,7 @@ pub fn check_chunk_directories(report: &ClusterReport, findings: &mut Findings) 
                 fix,
             );
         }
+
         findings.add_ok_if_none(
             name,
             "its chunk directories are mounted",
@@ -482,6 +505,7 @@ pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
                 format!("at most {MAX_MASTER_MEMORY_PERCENT} % of the memory"),
             );
         }
+
         for path in &local.read_only {
             let first =
                 if view.is_primary() == Some(true) { "run `mfsctl switchover`, then " } else { "" };
@@ -497,6 +521,7 @@ pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         if let Some(free) = local.free_bytes.get("/run").filter(|free| **free < RUN_LOW_BYTES) {
             let definition =
                 if *free < RUN_FULL_BYTES { &node::NODE_FULL } else { &node::NODE_LOW };
@@ -510,6 +535,7 @@ pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         let disks = local.free_bytes.iter().filter(|(path, _)| *path != "/run");
         let Some((path, free)) = disks.min_by_key(|(_, free)| **free) else { continue };
         let mib = free >> 20;
@@ -519,6 +545,7 @@ pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
             "free up space under {path} on the node (`du -x --max-depth=3 {path} | sort -n`, \
              `journalctl --vacuum-size=100M`)"
         );
+
         match *free {
             free if free < SYSTEM_DISK_FULL_BYTES => {
                 findings.add_with_fix(&node::NODE_FULL, name, message, expected, fix)
@@ -548,6 +575,7 @@ pub fn check_secret_files(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         for line in &local.fstab_passwords {
             findings.add(
                 &node::PASSWORD_IN_FSTAB,
@@ -556,6 +584,7 @@ pub fn check_secret_files(report: &ClusterReport, findings: &mut Findings) {
                 "no password in /etc/fstab",
             );
         }
+
         findings.add_ok_if_none(
             name,
             "files with secrets are protected",
@@ -581,6 +610,7 @@ pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         for stray in &local.stray_daemons {
             let message = format!(
                 "{} was started by hand (process {}), not by {}",
@@ -594,11 +624,13 @@ pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
                 stray_daemon_fix(report, view, &stray.process),
             );
         }
+
         if !local.stale_units.is_empty() {
             let message =
                 format!("changed, but not read by systemd: {}", local.stale_units.join(", "));
             findings.add(&node::UNITS_STALE, name, message, "systemd uses the files on disk");
         }
+
         versions::check_drbd_module_at_next_boot(view, local, findings);
         if !local.pending_markers.is_empty() {
             let markers: Vec<&str> = local.pending_markers.iter().map(String::as_str).collect();
@@ -609,6 +641,7 @@ pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
                 "nothing unfinished",
             );
         }
+
         if view.facts.pending.contains(crate::inventory::layout::FAILOVER_TEST_MARKER) {
             findings.add(
                 &node::FAILOVER_UNTESTED,
@@ -617,6 +650,7 @@ pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
                 "it has passed",
             );
         }
+
         if view.facts.pending.contains(REBOOT_MARKER) {
             findings.add(
                 &node::REBOOT_UNFINISHED,
@@ -625,6 +659,7 @@ pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
                 "nothing unfinished",
             );
         }
+
         for path in &local.leftovers {
             let fix = format!("`rm {path}` on the node (`mfsctl doctor --fix` does it)");
             findings.add_with_fix(
@@ -635,6 +670,7 @@ pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
                 fix,
             );
         }
+
         findings.add_ok_if_none(
             name,
             "everything that runs starts at boot, nothing is unfinished",

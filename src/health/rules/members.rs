@@ -35,6 +35,7 @@ pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findin
                     finish_restore_fix,
                 );
             }
+
             findings.add_ok(
                 &node.name,
                 format!("metalogger {} is connected", logger.version),
@@ -42,6 +43,7 @@ pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findin
             );
             continue;
         }
+
         let message = jobs::problems::metalogger_away().message;
         if node.metalogger_running == Some(true) {
             let port = port_for_metaloggers(&report.inventory);
@@ -99,6 +101,7 @@ pub fn check_metalogger_copies(report: &ClusterReport, findings: &mut Findings) 
         else {
             continue;
         };
+
         let behind = copy.changes_behind(master_report.info.metadata_version);
         let full_copy_age = copy.saved_age.unwrap_or(0);
         let has_gap =
@@ -151,6 +154,7 @@ pub fn check_client_mounts(report: &ClusterReport, findings: &mut Findings) {
                 );
                 continue;
             }
+
             let session = report.session(node, path);
             let live = session.is_some_and(|s| s.connections > 0);
             if mount.responds == Some(false)
@@ -171,12 +175,14 @@ pub fn check_client_mounts(report: &ClusterReport, findings: &mut Findings) {
                 findings.add_with_fix(&moosefs::MOUNT_HANGS, &node.name, message, "an answer", fix);
                 continue;
             }
+
             if mount.responds == Some(false) {
                 let message =
                     format!("{path} is mounted but does not answer: processes that use it hang");
                 findings.add(&moosefs::MOUNT_HANGS, &node.name, message, "an answer");
                 continue;
             }
+
             match (mount.mounted, report.master_report().is_some()) {
                 (Some(false), _) => findings.add(
                     &moosefs::MOUNT_MISSING,

@@ -53,6 +53,7 @@ pub fn check_master_answers(report: &ClusterReport, findings: &mut Findings) {
             } else {
                 ("the MooseFS master does not answer", moosefs::MASTER_SILENT.fix_for_node(CLUSTER))
             };
+
             let fix = failover::outage_recovery_fix(report).unwrap_or(remedy);
             findings.add_with_fix(
                 &moosefs::MASTER_SILENT,
@@ -119,10 +120,12 @@ pub fn check_chunkservers_connected(report: &ClusterReport, findings: &mut Findi
             },
             None => (&moosefs::CHUNKSERVER_NEVER_SEEN, problems::chunkserver_never_seen().message),
         };
+
         if let Some((definition, message)) = identity::diagnose_identity_conflict(report, node) {
             findings.add(definition, &node.name, message, expected);
             continue;
         }
+
         let remedy = match node.chunkserver_running {
             // The daemon runs, so the master must be rejecting it.
             Some(true) => &moosefs::CHUNKSERVER_NEVER_SEEN,
@@ -137,6 +140,7 @@ pub fn check_chunkservers_connected(report: &ClusterReport, findings: &mut Findi
             remedy.fix_for_node(&node.name),
         );
     }
+
     for server in report.unknown_chunkservers() {
         let state = if server.connected { "connected" } else { "offline" };
         let name = report.name_of(server.address);
@@ -157,6 +161,7 @@ pub fn check_chunkservers_connected(report: &ClusterReport, findings: &mut Findi
             );
             continue;
         }
+
         let message = format!(
             "chunkserver {} ({}:{}, {state}) is not in the inventory",
             server.id, server.address, server.port
@@ -168,6 +173,7 @@ pub fn check_chunkservers_connected(report: &ClusterReport, findings: &mut Findi
                 .fix_for_node(&name)
                 .replace("ADDRESS", &server.address.to_string())
         };
+
         findings.add_with_fix(
             &moosefs::CHUNKSERVER_STRANGE,
             &name,
@@ -273,6 +279,7 @@ pub fn check_chunkserver_maintenance(report: &ClusterReport, findings: &mut Find
                         )
                     })
                     .unwrap_or_default();
+
                 let message = format!(
                     "its chunkserver is in maintenance: its chunks are not replicated while it is \
                      offline{until}"
@@ -418,6 +425,7 @@ pub fn check_chunkserver_disks(report: &ClusterReport, findings: &mut Findings) 
             }
             continue;
         };
+
         for disk in disks {
             let message = format!("disk {} is {}", disk.path, disk.state_label());
             if let Some(problem) = problems::check_disk(disk) {
@@ -437,6 +445,7 @@ pub fn check_chunkserver_disks(report: &ClusterReport, findings: &mut Findings) 
                     "see the chunkserver's log; replace the disk, or repair it and restart the \
                      chunkserver"
                 };
+
                 findings.add_with_fix(
                     definition_of(problem.kind),
                     &node.name,
@@ -481,6 +490,7 @@ pub fn check_chunkserver_disks(report: &ClusterReport, findings: &mut Findings) 
                 findings.add_with_fix(&moosefs::DISK_SLOW, &node.name, message, expected, fix);
             }
         }
+
         for path in &node.expected_disks {
             if !disks.iter().any(|d| d.is_at(path)) {
                 let is_configured = configured_disk_paths(&node.facts).any(|named| named == path)
@@ -505,6 +515,7 @@ pub fn check_chunkserver_disks(report: &ClusterReport, findings: &mut Findings) 
                         format!("run `mfsctl provision --limit {} --only chunkservers`", node.name)
                     }
                 };
+
                 findings.add_with_fix(
                     &moosefs::DISK_UNUSED,
                     &node.name,
@@ -538,6 +549,7 @@ pub fn check_cluster_space(report: &ClusterReport, findings: &mut Findings) {
             format!("below {SPACE_WARNING_PERCENT} %"),
         );
     }
+
     for server in &master_report.chunkservers {
         if let Some(problem) = problems::check_chunkserver_space(server, used) {
             findings.add(
@@ -562,6 +574,7 @@ fn explain_replication_progress(report: &ClusterReport, master_report: &MasterRe
             .collect::<Vec<_>>()
             .join(", ")
     };
+
     let disconnected = names(&|s| !s.connected);
     // mfsmaster treats a clean stop as a maintenance of half an hour.
     let was_stopped = |s: &&ChunkserverInfo| {
@@ -571,12 +584,14 @@ fn explain_replication_progress(report: &ClusterReport, master_report: &MasterRe
         |s: &&ChunkserverInfo| s.maintenance != MaintenanceMode::Off && !was_stopped(s);
     let stopped = names(&was_stopped);
     let in_maintenance = names(&is_in_maintenance);
+
     // mfsmaster only delays replication while every disconnected server is in maintenance (csdb.c).
     // A connected server in maintenance just gets no new copies.
     let waits = master_report
         .chunkservers
         .iter()
         .all(|s| s.connected || s.maintenance != MaintenanceMode::Off);
+
     // A copy needs a server that has none yet.
     let accepting = master_report.chunkservers.iter().filter(|s| s.accepts_copies()).count();
     // The highest goal among the chunks that lack copies.
@@ -587,6 +602,7 @@ fn explain_replication_progress(report: &ClusterReport, master_report: &MasterRe
         .enumerate()
         .rposition(|(goal, row)| row.iter().take(goal).skip(1).any(|n| *n > 0))
         .unwrap_or(0);
+
     let servers = master_report.chunkservers.len();
     if waits && !stopped.is_empty() {
         let start = start_chunkservers_advice(
@@ -666,6 +682,7 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
             .with_role(NodeRole::Chunkserver)
             .filter_map(|node| node.disks.as_ref())
             .flatten();
+
         // As after each start of mfsmaster, and after a power cut.
         let counting =
             !master_report.chunks.progress.is_settled() || disks.any(|disk| disk.scanning);
@@ -681,6 +698,7 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
         };
         findings.add_with_fix(definition_of(problem.kind), CLUSTER, message, "0 missing", fix);
     }
+
     if let Some(problem) = problems::check_endangered_chunks(totals) {
         let fix = format!(
             "do not stop any chunkserver now; {}",
@@ -694,6 +712,7 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
             fix,
         );
     }
+
     if totals.undergoal > 0 {
         let message = format!("{} chunks have fewer replicas than their goal", totals.undergoal);
         findings.add_with_fix(
@@ -704,6 +723,7 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
             explain_replication_progress(report, master_report),
         );
     }
+
     if totals.single_copy > 0 {
         let message = format!(
             "{} chunks have goal 1: they cannot be read while their chunkserver is offline",
@@ -716,6 +736,7 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
             "2 or more replicas of every chunk",
         );
     }
+
     if totals.below_goal() == 0 {
         findings.add_ok(
             CLUSTER,

@@ -25,6 +25,7 @@ pub fn check_nodes_reachable(report: &ClusterReport, findings: &mut Findings) {
                 node.address
             )
         };
+
         let fix = node.unreachable_fix.clone().unwrap_or_else(default_fix);
         findings.add_with_fix(
             definition,
@@ -34,6 +35,7 @@ pub fn check_nodes_reachable(report: &ClusterReport, findings: &mut Findings) {
             fix,
         );
     }
+
     if findings.items.is_empty() {
         findings.add_ok(
             CLUSTER,
@@ -71,6 +73,7 @@ pub fn check_master_hostnames(report: &ClusterReport, findings: &mut Findings) {
                     node.name
                 )
             };
+
             findings.add_with_fix(
                 &node::HOSTNAME_DIFFERS,
                 &node.name,
@@ -97,6 +100,7 @@ pub fn check_clock_skew(report: &ClusterReport, findings: &mut Findings) {
             findings.add(&node::CLOCK_SKEW, name, message, &expected);
         }
     }
+
     if !skews.is_empty() && worst <= MAX_CLOCK_SKEW_MS {
         findings.add_ok(
             CLUSTER,

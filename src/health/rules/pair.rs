@@ -44,6 +44,7 @@ pub fn check_vip_holder(report: &ClusterReport, findings: &mut Findings) {
         // The master is still reachable at the previous address.
         return findings.cap_last_severity(Severity::Warning);
     }
+
     match holders.as_slice() {
         [holder] => {
             findings.add_ok(&holder.name, format!("holds the virtual IP {}", report.vip), expected)
@@ -81,6 +82,7 @@ pub fn check_vip_holder(report: &ClusterReport, findings: &mut Findings) {
                          one"
                 .to_owned(),
             };
+
             findings.add_with_fix(
                 &pair::VIP_TWO,
                 CLUSTER,
@@ -176,6 +178,7 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
             }
             continue;
         };
+
         let explanation = drbd::explain_connection_state(&drbd.connection);
         let mut message =
             format!("DRBD is {}: {}", drbd::format_connection_state(drbd), explanation.meaning);
@@ -190,6 +193,7 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
             findings.add_with_fix(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
             continue;
         }
+
         // Only the side that refuses logs the reason. The other side may give up without a message.
         let has_given_up = drbd.connection == DrbdConnectionState::StandAlone;
         let any_kernel_message =
@@ -200,6 +204,7 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
             standalone_count > 1,
             describe_incompatible_drbd_modules(report, false).is_some(),
         );
+
         let is_standalone = |peer: &&NodeView| {
             peer.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)
         };
@@ -222,6 +227,7 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
             );
             continue;
         }
+
         let definition = refusal.or(explanation.definition);
         if standalone_count > 1 && definition == Some(&pair::SPLIT_BRAIN) {
             message += "; both masters are StandAlone: this may be a split brain";
@@ -298,6 +304,7 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
         {
             explanation.severity = Severity::Warning;
         }
+
         let message = format!("its copy is {}: {}", drbd.disk, explanation.meaning);
         match explanation.definition {
             None => findings.add_ok(&node.name, message, "UpToDate"),
@@ -312,6 +319,7 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
                 findings.cap_last_severity(explanation.severity);
             }
         }
+
         // The remedy drops the connection, which would abort a verification that is still running.
         if drbd.connection == DrbdConnectionState::Connected
             && drbd.is_in_sync()
@@ -370,6 +378,7 @@ pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
                 continue;
             }
         };
+
         findings.add_with_fix(
             &pair::DRBD_FROZEN,
             &node.name,
@@ -460,6 +469,7 @@ pub fn check_vip_with_running_master(report: &ClusterReport, findings: &mut Find
         else {
             continue;
         };
+
         let expected = "the virtual IP where the master runs";
         match (vip, running) {
             (true, false) => {
@@ -585,6 +595,7 @@ mod tests {
                 }],
             }],
         }]);
+
         for (key, value) in changes.split_whitespace().map(|change| change.split_once('=').unwrap())
         {
             let places = ["", "/devices/0", "/connections/0", "/connections/0/peer_devices/0"]
@@ -593,6 +604,7 @@ mod tests {
             *text.pointer_mut(place).unwrap() =
                 serde_json::from_str::<Value>(value).unwrap_or_else(|_| json!(value));
         }
+
         let text = format!("{text:#}").replace("\"-inf\"", "-inf").replace("\"-nan\"", "-nan");
         drbd_status::parse_drbd_status("version: 9.3.3 (api:2/proto:118-124)\n", &text)
             .unwrap()
@@ -814,6 +826,7 @@ mod tests {
                 report.node_mut(node).drbd =
                     Some(drbd9_resource("connection-state=StandAlone replication-state=Off"));
             }
+
             let node = report.node_mut("node2");
             node.drbd_log = (!log.is_empty()).then(|| log.to_owned());
             node.local.as_mut().unwrap().drbd_version = Some(module.to_owned());
@@ -874,11 +887,13 @@ mod tests {
             } else {
                 "node2"
             };
+
             table += &format!(
                 "{}: in sync: {}\n",
                 path.file_stem().unwrap().display(),
                 resource.as_ref().is_some_and(DrbdResource::is_in_sync)
             );
+
             let mut report = healthy_report();
             report.node_mut(node).drbd = resource;
             for finding in drbd_problems(&report, node) {

@@ -26,6 +26,7 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
             "a schedule in `jobs.backup`",
         );
     }
+
     for node in report.nodes.iter().filter(|node| !node.removed) {
         let Some(state) = &node.facts.jobs else { continue };
         if let Some(unit) = UNITS.into_iter().find(|unit| !node.facts.units.get(unit).is_active()) {
@@ -44,6 +45,7 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
             );
         }
     }
+
     let backup_nodes = report
         .inventory
         .backup_schedule()
@@ -59,6 +61,7 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
         let fix = "name another node in `jobs.backup.nodes`, and run `mfsctl provision`";
         findings.add_with_fix(&scheduler::JOBS_STOPPED, &first.name, message, expected, fix);
     }
+
     for JobStatus { job, record } in report.job_statuses() {
         let Some(record) = record else { continue };
         let now = report.observed_at;
@@ -74,6 +77,7 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
             );
         }
     }
+
     if let Some(problem) = problems::check_pause(&report.merged_jobs_state().pause) {
         findings.add(
             definition_of(problem.kind),
@@ -82,6 +86,7 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
             "old backups and snapshots expire",
         );
     }
+
     if findings.items.is_empty() {
         findings.add_ok(CLUSTER, "no scheduled job has failed or is overdue", expected);
     }
@@ -114,6 +119,7 @@ mod tests {
             error: (failures > 0).then(|| "no space".to_owned()),
             ..JobRecord::default()
         };
+
         report.facts_mut("node1").jobs = Some(Ok(JobsState {
             records: [("backup@node3".to_owned(), record)].into(),
             ..JobsState::default()

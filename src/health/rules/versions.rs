@@ -45,6 +45,7 @@ pub(super) fn check_drbd_module_at_next_boot(
             missing_drbd_module_fix(kernel, &view.facts),
         );
     }
+
     if let Some(due) =
         describe_pending_drbd_upgrade(&view.facts).filter(|_| view.has_role(NodeRole::Master))
     {
@@ -100,10 +101,12 @@ pub fn check_script_versions(report: &ClusterReport, findings: &mut Findings) {
             findings.add_with_fix(&ha_agent::SCRIPTS_NEWER, &view.name, message, expected, fix);
             continue;
         }
+
         if local.old_scripts.is_empty() {
             findings.add_ok(&view.name, "its scripts are from this version of mfsctl", expected);
             continue;
         }
+
         let message = format!("from another version of mfsctl: {}", local.old_scripts.join(", "));
         findings.add(&ha_agent::SCRIPTS_OLD, &view.name, message, expected);
     }
@@ -155,6 +158,7 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
             |_| definition.fix.to_owned(),
         );
     }
+
     // Without `--to` the upgrade stays in the inventory's release line, which the newer version may
     // have left.
     let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
@@ -181,6 +185,7 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
             ("moosefs-metalogger", logger.map(|m| m.version)),
             ("moosefs-master", master.map(|t| t.version)),
         ];
+
         for (package, version) in running {
             let installed = local.installed.get(package).and_then(|v| parse_package_version(v));
             let (Some(version), Some(installed)) = (version, installed) else { continue };
@@ -206,6 +211,7 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
                          --to {serving}`"
                     ),
                 };
+
                 let message =
                     format!("its {daemon} still runs {version}, but {installed} is installed");
                 findings.add_with_fix(
@@ -218,6 +224,7 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
             }
         }
     }
+
     if findings.items.is_empty() {
         findings.add_ok(
             CLUSTER,
@@ -244,6 +251,7 @@ fn old_master_process_fix(
     if report.master_local_states().all(|(_, local)| has_installed(local)) && !is_one_way {
         return "`mfsctl switchover`: the other master then starts with the new version".to_owned();
     }
+
     let upgrade = format!(
         "`mfsctl upgrade masters --to {installed}`: it backs up the metadata, and upgrades both \
          masters"
@@ -251,6 +259,7 @@ fn old_master_process_fix(
     if !is_one_way {
         return upgrade;
     }
+
     format!(
         "{upgrade}; do it soon: after a crash {installed} starts without that backup, and \
          {running} cannot read the metadata that it saves"

@@ -23,6 +23,7 @@ pub fn check_warm_standby(report: &ClusterReport, findings: &mut Findings) {
             "every change can be replayed",
         );
     }
+
     let Some(fix) = remedy_if_lastingly_cold(&standby, mode) else {
         return findings.add_ok(
             node,
@@ -30,6 +31,7 @@ pub fn check_warm_standby(report: &ClusterReport, findings: &mut Findings) {
             format!("as `ha.warm_standby: {}` asks", mode.as_str()),
         );
     };
+
     findings.add_with_fix(
         &ha_agent::STANDBY_COLD,
         node,

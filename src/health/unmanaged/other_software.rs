@@ -28,6 +28,7 @@ pub fn check_other_software(
             advice,
         );
     }
+
     for (path, _) in machine.files.iter() {
         let copies = active_lines(path)
             .flat_map(|line| line.split([' ', '\t', '/']))
@@ -46,6 +47,7 @@ pub fn check_other_software(
             );
         }
     }
+
     let exported = active_lines("/etc/exports").filter_map(|line| line.split_whitespace().next());
     for path in exported
         .filter(|path| std::path::Path::new(path.trim_matches('"')).starts_with(&draft.mount_point))

@@ -30,6 +30,7 @@ pub fn run_upgrade_checks(context: &UpgradeContext) -> Vec<CheckResult> {
         check_disk_space(context),
         check_upgrade_order(context),
     ];
+
     if context.part == UpgradePart::Chunkservers {
         results.extend([
             check_chunkservers_connected(context),
@@ -106,6 +107,7 @@ fn check_nodes_reachable(context: &UpgradeContext) -> CheckResult {
                 None => Some(format!("{} was not queried", n.name)),
             }
         });
+
     let expected =
         if requires_all { "the masters and all nodes to be upgraded" } else { "masters" };
     result_from_faults(
@@ -141,6 +143,7 @@ fn check_no_downgrade(context: &UpgradeContext) -> CheckResult {
         ) == Ordering::Less)
             .then(|| format!("{} has {installed}", n.name))
     };
+
     let faults: Vec<String> = context.reachable_nodes().filter_map(newer).collect();
     let leaves_version_4 = context.master_report().is_some_and(|t| t.version.major >= 4)
         && is_newer("4", context.version);
@@ -153,6 +156,7 @@ fn check_no_downgrade(context: &UpgradeContext) -> CheckResult {
          interrupted upgrade, choose its target version. To downgrade by hand without data loss: \
          `mfsctl docs downgrade`"
     };
+
     result_from_faults(
         CheckName::NotOlder,
         faults,
@@ -185,6 +189,7 @@ fn check_packages_offered(context: &UpgradeContext) -> CheckResult {
             offers.unwrap_or_else(|| "no version".to_owned())
         ))
     };
+
     let faults: Vec<String> = context.reachable_nodes().filter_map(describe_missing).collect();
     let line = release::upstream_version(context.version).split('.').next().unwrap_or_default();
     let mut fix = format!(
@@ -198,6 +203,7 @@ fn check_packages_offered(context: &UpgradeContext) -> CheckResult {
              master's OS release; or {fix}"
         );
     }
+
     result_from_faults(
         CheckName::PackagesOffered,
         faults,
@@ -289,6 +295,7 @@ fn check_upgrade_order(context: &UpgradeContext) -> CheckResult {
             }
         }
     }
+
     let mut fix = "upgrade in this order: masters, metaloggers, chunkservers, clients (`mfsctl \
                    upgrade all`): an older master may not understand a newer chunkserver or client"
         .to_owned();
@@ -298,6 +305,7 @@ fn check_upgrade_order(context: &UpgradeContext) -> CheckResult {
             context.part.as_str()
         );
     }
+
     result_from_faults(
         CheckName::Order,
         faults,
@@ -321,6 +329,7 @@ fn intermediate_version<'a>(context: &UpgradeContext<'a>) -> Option<&'a str> {
             context.part.package_version_on_host(releases, version),
         )
     };
+
     let is_between = is_newer(context.version, version)
         && installed_versions(context.cluster, context.part, context.releases)
             .any(|installed_version| is_newer(version, installed_version));
@@ -341,6 +350,7 @@ fn check_chunkservers_connected(context: &UpgradeContext) -> CheckResult {
         .part_nodes()
         .filter(|n| !is_known(n) && !context.is_interrupted_chunkserver(&n.name));
     faults.extend(unknown.map(|n| format!("the master does not know {}", n.name)));
+
     let fix = "start it (`mfsctl start NODE`), or remove it if it is permanently lost (`mfsctl \
                node remove`): during the upgrade only the chunkserver that is being upgraded may \
                be offline";
@@ -453,6 +463,7 @@ fn check_no_disk_being_emptied(context: &UpgradeContext) -> CheckResult {
             s.removal_chunks
         )
     };
+
     let faults =
         context.named_chunkservers().filter(busy).map(|(n, s)| format!("{n}: {}", describe(s)));
     result_from_faults(

@@ -34,6 +34,7 @@ pub fn check_names_and_addresses(
             );
         }
     }
+
     let mut by_lowercase_name: HashMap<String, &MergedNode<'_>> = HashMap::new();
     for node in nodes {
         let other = *by_lowercase_name.entry(node.name().to_lowercase()).or_insert(node);
@@ -45,6 +46,7 @@ pub fn check_names_and_addresses(
             );
         }
     }
+
     let Some(vip) = &doc.vip else { return };
     if let Some(node) = nodes.iter().find(|n| n.name() == vip.value.name) {
         diagnostics.error(
@@ -53,6 +55,7 @@ pub fn check_names_and_addresses(
             "rename the node, or set vip.name",
         );
     }
+
     // This is only a warning, because existing inventories may have it. The masters know the names
     // of all nodes and can confuse the two.
     if let Some(node) = nodes
@@ -66,6 +69,7 @@ pub fn check_names_and_addresses(
         );
         diagnostics.warn(node.position(), message, "rename the node, or set vip.name");
     }
+
     if let Some((name, _)) = by_address.get(&vip.value.address) {
         diagnostics.error(
             vip.at,
@@ -73,6 +77,7 @@ pub fn check_names_and_addresses(
             "use a free address of the masters' network",
         );
     }
+
     let Ok(network) = Ipv4Net::new(vip.value.address, vip.value.prefix) else { return };
     if vip.value.prefix < 31
         && [network.network(), network.broadcast()].contains(&vip.value.address)
@@ -86,6 +91,7 @@ pub fn check_names_and_addresses(
             "use a host address, or correct vip.prefix",
         );
     }
+
     // A /32 address is a network of its own.
     for node in nodes.iter().filter(|n| n.has_role(NodeRole::Master) && vip.value.prefix < 32) {
         let Some(address) = &node.written.address else { continue };
@@ -124,6 +130,7 @@ pub fn check_distinct_machines(nodes: &[MergedNode<'_>], diagnostics: &mut Diagn
             .or_default()
             .push(node);
     }
+
     for ((host, ..), same) in &by_endpoint {
         // Duplicate addresses have already been reported.
         if let [_, second, ..] = same.as_slice()
@@ -207,12 +214,14 @@ pub fn check_roles(
             "add `roles: [...]` with one or more of master, metalogger, chunkserver, client",
         );
     }
+
     if nodes.is_empty() && diagnostics.is_error_free() {
         diagnostics.error(start, "no nodes", "write `NAME: {address: …, roles: […]}` lines");
     }
     if nodes.is_empty() || nodes.iter().any(|n| n.layer.has_invalid_roles) {
         return;
     }
+
     let masters: Vec<&MergedNode<'_>> =
         nodes.iter().filter(|n| n.has_role(NodeRole::Master)).collect();
     let two = "give exactly two nodes the role master";
@@ -226,6 +235,7 @@ pub fn check_roles(
             two,
         );
     }
+
     match nodes.iter().filter(|n| n.has_role(NodeRole::Chunkserver)).count() {
         0 => diagnostics.error(
             start,
@@ -239,6 +249,7 @@ pub fn check_roles(
         ),
         _ => {}
     }
+
     if !nodes.iter().any(|n| n.has_role(NodeRole::Metalogger)) {
         diagnostics.warn(
             start,
@@ -246,6 +257,7 @@ pub fn check_roles(
             "give the masters the role metalogger too",
         );
     }
+
     if !doc.tenants.is_empty() && !nodes.iter().any(|n| n.has_role(NodeRole::Client)) {
         diagnostics.error(
             start,
@@ -303,11 +315,13 @@ pub fn check_priorities(
             format!("masters: {}", masters.join(", ")),
         );
     }
+
     let both: Vec<(&MergedNode<'_>, Option<u8>)> = nodes
         .iter()
         .zip(merge::effective_priorities(doc, nodes))
         .filter(|(_, p)| p.is_some())
         .collect();
+
     // Default priorities are equal only if `preferred` is wrong, which has already been reported.
     if let [(a, first), (b, second)] = both.as_slice()
         && first == second
@@ -342,6 +356,7 @@ pub fn check_witnesses(
             );
         }
     }
+
     let at = written.first().map_or(doc.ha_at, |w| w.at);
     if !witnesses.is_empty() && !doc.ha.has_secret_key {
         diagnostics.error(
@@ -351,6 +366,7 @@ pub fn check_witnesses(
              characters",
         );
     }
+
     if names.is_empty() || names.values().any(|n| n.layer.has_invalid_roles) {
         return;
     }
@@ -382,6 +398,7 @@ pub fn check_ports(
         if node.layer.ssh.host.is_none() {
             used.push((node.layer.ssh.port.unwrap_or(22), "ssh".to_owned(), node.position()));
         }
+
         let mut take = |port: u16,
                         service: &str,
                         at: SourcePosition,
@@ -395,6 +412,7 @@ pub fn check_ports(
             }
             used.push((port, service.to_owned(), at));
         };
+
         if node.has_role(NodeRole::Master) {
             let settings = doc.moosefs.as_ref().map(|m| &m.master);
             for (key, default_port, service) in [
@@ -405,6 +423,7 @@ pub fn check_ports(
                 let (port, at) = listen_port(settings, key, default_port, node.position());
                 take(port, service, at, diagnostics);
             }
+
             if let Some(moosefs) = &doc.moosefs {
                 take(
                     moosefs.values.cgi_port,
@@ -413,10 +432,12 @@ pub fn check_ports(
                     diagnostics,
                 );
             }
+
             if let Some(drbd) = &doc.drbd {
                 take(drbd.value.port, "drbd", drbd.at, diagnostics);
             }
         }
+
         if node.has_role(NodeRole::Chunkserver) {
             let (port, at) = listen_port(
                 Some(&node.layer.chunkserver),
@@ -426,6 +447,7 @@ pub fn check_ports(
             );
             take(port, "chunkserver", at, diagnostics);
         }
+
         // The HA agent of a master answers its peer on the witness port.
         if witnesses.contains(node.name()) || node.has_role(NodeRole::Master) {
             take(doc.ha.values.witness_port, "witness", doc.ha.port_at, diagnostics);

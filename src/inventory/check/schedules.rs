@@ -42,6 +42,7 @@ pub fn check_schedules(
                 "create additional copies with `after`",
             );
         }
+
         let storing: Vec<_> = merge::effective_backup_nodes(doc, nodes)
             .iter()
             .filter_map(|name| names.get(name.as_str()).copied())
@@ -57,6 +58,7 @@ pub fn check_schedules(
                 "add another node",
             );
         }
+
         check_backup_directory(doc, backup, &storing, diagnostics);
         check_save_frequency(doc, diagnostics);
     }
@@ -79,6 +81,7 @@ fn check_backup_directory(
             node.mounts.iter().map(|mount| (mount.value.path.as_str(), "a mount of this MooseFS")),
         );
     }
+
     if let Some((path, place)) =
         places.into_iter().find(|(path, _)| relative_path(&backup.directory, path).is_some())
     {
@@ -119,6 +122,7 @@ fn check_snapshots(
             "schedule a common parent directory",
         );
     }
+
     let mut paths = HashSet::new();
     for duplicate in snapshots.iter().filter(|snapshot| !paths.insert(&snapshot.path)) {
         let advice = "keep the more frequent one, with a retention such as `keep: {hourly: 24, \
@@ -129,6 +133,7 @@ fn check_snapshots(
             advice,
         );
     }
+
     let exports = merge::effective_exports(doc);
     let mut masters = nodes
         .iter()

@@ -17,6 +17,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
             if let Err(fault) = daemon.check_setting(version, key, &entry.value) {
                 diagnostics.error(entry.at, fault.message, fault.fix);
             }
+
             // These are only warnings, because existing inventories may have such values and their
             // clusters work.
             if let Some((number, fix)) = setting::detect_misread_value(version, key, &entry.value) {
@@ -26,6 +27,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
                     fix,
                 );
             }
+
             if let Some(fix) = MooseFsDaemon::fix_for_fatal_value(version, key, &entry.value) {
                 let message = format!(
                     "mfsmaster does not start with {key} = {}; a running mfsmaster ignores the \
@@ -34,6 +36,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
                 );
                 diagnostics.warn(entry.at, message, fix);
             }
+
             // A chunkserver sends a message every third of this timeout, and only the response
             // shows it that a master has lost power. Without a timeout of its own it uses the
             // master's (`masterconn_master_ack` in mfschunkserver/masterconn.c).
@@ -43,6 +46,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
             ];
             let is_long_timeout =
                 |seconds: &u32| timeouts.contains(&(daemon, key.as_str())) && *seconds > 10;
+
             if let Some(seconds) = entry.value.parse().ok().filter(is_long_timeout) {
                 let message = format!(
                     "{key} = {seconds}: after a master loses power, chunks may be unavailable for \
@@ -55,6 +59,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
                     "remove the setting to use the default of 10 seconds",
                 );
             }
+
             let fix = match key.as_str() {
                 "RESERVE_SPACE" => "write 5GiB or 5%",
                 "HDD_LEAVE_SPACE_DEFAULT" => "write 5GiB",
@@ -69,6 +74,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
             }
         }
     };
+
     check(MooseFsDaemon::Master, &moosefs.master);
     let layers = doc.groups.iter().map(|g| &g.layer).chain(doc.nodes.iter().map(|n| &n.layer));
     for SettingsLayer { chunkserver, metalogger, .. } in [&doc.shared].into_iter().chain(layers) {

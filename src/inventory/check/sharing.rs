@@ -46,6 +46,7 @@ pub fn check_mount_paths(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticC
                     );
                 }
             }
+
             for disk in &node.disks {
                 let chunks = &disk.value.path;
                 if path == chunks || is_inside(path, chunks) || is_inside(chunks, path) {
@@ -86,6 +87,7 @@ pub fn check_tenants(
                     "give that node the role client",
                 );
             }
+
             if let Some(address) = node
                 .written
                 .address
@@ -137,6 +139,7 @@ fn check_tenants_disjoint(tenants: &[RawTenant], diagnostics: &mut DiagnosticCol
             );
         }
     }
+
     for (i, tenant) in tenants.iter().enumerate() {
         let folder = tenant.tenant.folder.as_str();
         let above = folder
@@ -217,6 +220,7 @@ pub fn check_mounts_are_exported(
             } else {
                 continue;
             };
+
             diagnostics.warn(
                 mount.at,
                 message,
@@ -251,6 +255,7 @@ pub fn check_exports(
         }
         return;
     };
+
     if diagnostics.is_error_free() && written.is_empty() && doc.tenants.is_empty() {
         diagnostics.error(
             doc.exports_at,
@@ -267,6 +272,7 @@ pub fn check_exports(
             "add `{path: /, options: [rw, alldirs, maproot=0]}` to exports",
         );
     }
+
     let clients: HashSet<u32> = nodes
         .iter()
         .filter(|n| n.has_role(NodeRole::Client))

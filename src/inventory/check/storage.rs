@@ -29,6 +29,7 @@ pub fn check_master_storage(nodes: &[MergedNode<'_>], diagnostics: &mut Diagnost
             }
             _ => {}
         }
+
         let mut devices = node
             .disks
             .iter()
@@ -45,6 +46,7 @@ pub fn check_master_storage(nodes: &[MergedNode<'_>], diagnostics: &mut Diagnost
             );
         }
     }
+
     let masters: Vec<&MergedNode<'_>> =
         nodes.iter().filter(|n| n.has_role(NodeRole::Master)).collect();
     if let [a, b] = masters.as_slice() {
@@ -67,6 +69,7 @@ pub fn check_master_storage(nodes: &[MergedNode<'_>], diagnostics: &mut Diagnost
                 show(size(b)),
                 b.name()
             );
+
             diagnostics.error(
                 at,
                 message,
@@ -138,6 +141,7 @@ pub fn check_chunkserver_disks(nodes: &[MergedNode<'_>], diagnostics: &mut Diagn
             "set `chunkservers: {disks: [/mnt/mfs1]}`, or `disks:` of the node",
         );
     }
+
     for node in nodes {
         for (i, disk) in node.disks.iter().enumerate() {
             for other in &node.disks[..i] {
@@ -175,6 +179,7 @@ fn check_disk_pair(
             "use separate directories",
         );
     }
+
     if let (Some(x), Some(y)) = (&a.device, &b.device)
         && devices_overlap(x, y)
         && (a.lvm.is_none() || b.lvm.is_none() || a.lvm == b.lvm)

@@ -69,6 +69,7 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
                 "write four numbers from 0 to 255, such as 10.0.0.11",
             ));
         }
+
         match addresses.len() {
             0 if index == 0 && !line.contains(':') => {
                 list.notes.push(format!("left out: line {number}, which has no address"))
@@ -83,6 +84,7 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
             }
             _ => {}
         }
+
         for (address, ssh) in addresses.into_iter().filter_map(parse_address) {
             match address {
                 IpAddr::V4(address) if known.contains(&address) => repeated.push(number),
@@ -106,10 +108,12 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
                 _ => unusable.push(number),
             }
         }
+
         if list.machines.len() + repeated.len() + unusable.len() > MAX_MACHINES {
             return Err(ImportError::too_many_machines(number));
         }
     }
+
     let left_out = [
         (unusable, "loopback, broadcast and IPv6 addresses"),
         (repeated, "repeated addresses"),
@@ -122,6 +126,7 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
             format_word_list(&numbers.iter().map(String::as_str).collect::<Vec<_>>())
         ));
     }
+
     let guess = "guessed: the first word beside an address is the machine's name; to override \
                  this, add a header such as `address,user`";
     list.notes.extend(has_names.then(|| guess.to_owned()));

@@ -65,6 +65,7 @@ fn import_ansible_host(
             .filter(|value| !value.is_empty() && !value.contains('{') && fits(value))?;
         variables.remove(&name)
     };
+
     let named = rule::parse_ssh_destination(&host.name).ok();
     let destination = take("host", |destination| rule::parse_ssh_destination(destination).is_ok())
         .and_then(|destination| rule::parse_ssh_destination(&destination).ok());
@@ -78,6 +79,7 @@ fn import_ansible_host(
         machine.ssh.user =
             take("user", |user| rule::validate_login_name(user).is_ok()).or(destination.user);
     }
+
     let name = choose_node_name(
         &[named.as_ref().map_or(&host.name, |named| &named.host)],
         machine.address,
@@ -87,6 +89,7 @@ fn import_ansible_host(
         take("private_key_file", |_| true).map(Into::into).into_iter().collect();
     take("connection", |connection| matches!(connection, "ssh" | "smart"));
     variables.remove("ansible_python_interpreter");
+
     // After a typo such as `ansible_password:secret`, the name includes the value.
     let identifier = |name: String| {
         name.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '_').collect()

@@ -95,6 +95,7 @@ pub(super) fn roles_by_group(groups: BTreeSet<&String>) -> BTreeMap<String, BTre
                 qualifiers.contains(&name.qualifier)
             }
     };
+
     names
         .iter()
         .map(|(group, name)| {
@@ -124,6 +125,7 @@ mod tests {
                 rejected
             );
         }
+
         assert_eq!(
             ["Puppet master", "Master Server", "master&chunkserver"]
                 .map(|cell| roles_in_cell(cell).len()),

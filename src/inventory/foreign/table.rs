@@ -70,6 +70,7 @@ pub(super) fn parse_table(text: &str) -> Option<Result<MachineList, ImportError>
         Some(separator) => Box::new(separated_rows(text, separator)),
         None => Box::new(text.lines().zip(1..).map(|(line, number)| (spaced_cells(line), number))),
     };
+
     let mut rows = rows.filter(|(cells, line)| {
         *line >= number && cells.iter().any(|cell| cell.contains(char::is_alphanumeric))
     });
@@ -88,6 +89,7 @@ pub(super) fn parse_table(text: &str) -> Option<Result<MachineList, ImportError>
         list.notes
             .extend(titles.map(|(_, line)| format!("left out: line {line}, above the header")));
     }
+
     // The comment at the top of a hosts file often names its columns, of which some are optional.
     (table.is_ok()
         || !header.starts_with('#')
@@ -145,6 +147,7 @@ fn separated_rows(text: &str, separator: u8) -> impl Iterator<Item = Row> {
         .has_headers(false)
         .flexible(true)
         .from_reader(text.as_bytes());
+
     // Reading valid UTF-8 with rows of any length cannot fail.
     reader.into_records().flatten().map(|record| {
         // The position is that of the end of the previous record, before any empty lines.
@@ -183,6 +186,7 @@ fn read_rows(
     columns[0].ok_or_else(|| {
         ImportError::new(header_line, "this header has no column `address`", HEADER_HINT)
     })?;
+
     let mut list = MachineList::default();
     let mut positions = BTreeMap::new();
     let unused = header
@@ -205,10 +209,12 @@ fn read_rows(
                 "close the quote in this row",
             ));
         }
+
         if cells[0].starts_with('#') {
             list.notes.push(format!("left out: line {line}, a comment"));
             continue;
         }
+
         // With a cell too many or too few, a password could end up in another column.
         if cells.len() > header.len() || (cells.len() < header.len() && !shows_empty_cells) {
             let message =
@@ -219,9 +225,11 @@ fn read_rows(
                 "give each row one cell for each column, and quote a cell that has a separator",
             ));
         }
+
         let used_cells = columns
             .map(|column| cells.get(column?).map(String::as_str).filter(|cell| !cell.is_empty()));
         let machine = read_machine(used_cells, line, &mut list.notes)?;
+
         // A table may have one row for each role of a machine.
         let position = *positions
             .entry((machine.name.clone(), machine.address))
@@ -251,6 +259,7 @@ fn read_machine(
             "write an IPv4 address, such as 10.0.0.11, in a column with the heading `address`",
         ));
     };
+
     name.map_or(Ok(()), rule::validate_node_name).map_err(|hint| invalid("name", hint))?;
     user.map_or(Ok(()), rule::validate_login_name).map_err(|hint| invalid("user", hint))?;
     ssh.user = user.map(str::to_owned).or(ssh.user);
@@ -259,6 +268,7 @@ fn read_machine(
         .transpose()
         .map_err(|_| invalid("port", "write a number up to 65535"))?
         .or(ssh.port);
+
     let name = choose_node_name(name.as_slice(), Some(address)).unwrap_or_default();
     let mut machine =
         ImportedMachine { name, address: Some(address), ssh, ..ImportedMachine::default() };

@@ -169,6 +169,7 @@ pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         files.extend([DRBD_DROP_IN.to_owned(), drbd_instance_drop_in(cluster)]);
         files.extend(HA_QUARANTINE_DIRS.map(str::to_owned));
     }
+
     if is_witness(cluster, node) {
         files.extend(
             [WITNESS_SCRIPT, WITNESS_CONF, WITNESS_DIR, WITNESS_SOCKET_FILE, WITNESS_SERVICE_FILE]

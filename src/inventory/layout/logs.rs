@@ -43,6 +43,7 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
             kernel,
         });
     };
+
     if node.has_role(NodeRole::Master) {
         add(
             "keepalived",
@@ -50,6 +51,7 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
             &["Keepalived", "Keepalived_vrrp", "Keepalived_healthcheckers"],
             None,
         );
+
         let target = high_availability::drbd_target_unit(cluster);
         let instance = high_availability::drbd_instance_unit(cluster);
         let volume = high_availability::drbd_lvchange_unit(cluster);
@@ -73,6 +75,7 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
             None,
         );
     }
+
     if node.has_role(NodeRole::Master) || high_availability::is_witness(cluster, node) {
         let units: &[&str] = if node.has_role(NodeRole::Master) {
             &[
@@ -90,6 +93,7 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
             None,
         );
     }
+
     if cluster.runs_jobs(node) {
         add("jobs", &scheduler::UNITS, &["mfs-jobs"], None);
     }

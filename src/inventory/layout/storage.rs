@@ -69,6 +69,7 @@ pub fn surveyed_packages(cluster: &Cluster, node: &Node) -> Vec<String> {
             "iputils",
         ]);
     }
+
     if node.has_role(NodeRole::Metalogger) {
         names.push("moosefs-metalogger");
     }
@@ -83,6 +84,7 @@ pub fn surveyed_packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     {
         names.extend(["curl", "curl-minimal", "ca-certificates"]);
     }
+
     names.extend(["yum-plugin-fastestmirror", "needrestart", "unattended-upgrades"]);
     names.sort_unstable();
     names.dedup();

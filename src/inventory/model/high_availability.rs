@@ -114,6 +114,7 @@ impl KeepalivedConfig {
                 "seconds between VRRP advertisements; default 0.5, or 1 with a password",
             )
             .read_with(ValueShape::Number, ValueReader::read_number);
+
         if let Some(i) = interval.as_ref().filter(|i| !(0.1..=40.0).contains(&i.value)) {
             f.reader.error(
                 i.at,
@@ -121,6 +122,7 @@ impl KeepalivedConfig {
                 "from 0.1 to 40 seconds",
             );
         }
+
         let unicast = f
             .key("mode", "how VRRP advertisements are sent; default unicast")
             .one_of(&["unicast", "multicast"])
@@ -132,6 +134,7 @@ impl KeepalivedConfig {
             )
             .warn_if_swallowed("VRRP advertisements are not authenticated")
             .cluster_secret(SecretKind::Keepalived, rule::validate_vrrp_password);
+
         if let Some(i) = interval.as_ref().filter(|i| i.value.fract() != 0.0 && password.is_some())
         {
             let message =
@@ -143,6 +146,7 @@ impl KeepalivedConfig {
                  remove the password",
             );
         }
+
         let default_interval = if password.is_some() { 1.0 } else { 0.5 };
         Self {
             router_id,
@@ -170,6 +174,7 @@ impl RawHaConfig {
             )
             .port()
             .unwrap_or(9479);
+
         let witness_secret =
             "secret shared by masters and witnesses; required when there are witnesses";
         let witness_secret = f
@@ -211,12 +216,14 @@ impl RawHaConfig {
             warm_standby: WarmStandbyMode::default(),
             group_commit: GroupCommitMode::default(),
         };
+
         let about = "space reserved on the metadata volume and released when it is full, so that \
                      changes can still be written; default 5 % of the volume, 8MiB to 4GiB";
         values.reserve_mib = f.key("reserve", about).read_with(
             ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]),
             read_reserve_mib,
         );
+
         let about = "arm /dev/watchdog on the active master, so that it reboots if its HA agent \
                      stays frozen; default false";
         values.watchdog = f.key("watchdog", about).bool().unwrap_or(false);
@@ -228,6 +235,7 @@ impl RawHaConfig {
             .key("warm_standby", about)
             .read_with(shape, read_warm_standby_mode)
             .unwrap_or_default();
+
         let about = "whether one disk flush covers all pending metadata changes; default auto: if \
                      the installed mfsmaster passes a test";
         let shape =

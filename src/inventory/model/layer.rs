@@ -84,6 +84,7 @@ impl SettingsLayer {
                 Some(Located::new(reader.read_int(tree, "priority", 1, 253)?, tree.at))
             })
         });
+
         let before = f.reader.diagnostics.error_count();
         let disks =
             f.key("disks", "chunkservers: data directories, instead of the shared ones").disks();
@@ -97,6 +98,7 @@ impl SettingsLayer {
                 "settings of mfschunkserver.cfg, which override the shared settings",
             )
             .daemon_settings(MooseFsDaemon::Chunkserver);
+
         let metalogger = f
             .key("metalogger", "settings of mfsmetalogger.cfg, which override the shared settings")
             .daemon_settings(MooseFsDaemon::Metalogger);

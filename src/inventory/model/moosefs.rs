@@ -57,6 +57,7 @@ impl RawMooseFsConfig {
         let chunkserver = f
             .key("chunkserver", "additional settings of mfschunkserver.cfg on every chunkserver")
             .daemon_settings(MooseFsDaemon::Chunkserver);
+
         if let Some(mode) = master.get("CHANGELOG_SAVE_MODE").filter(|mode| mode.value != "2") {
             let message = format!(
                 "CHANGELOG_SAVE_MODE = {} loses acknowledged changes when the active master loses \
@@ -69,6 +70,7 @@ impl RawMooseFsConfig {
                 "remove the setting: mfsctl sets 2, which lost nothing in tests",
             );
         }
+
         let version = if f.get("version").is_some() { version } else { Some(VersionLine::V3) };
         let data_dir = data_dir.unwrap_or("mfs".into());
         let cgi_port = cgi_port.unwrap_or(9425);
@@ -79,6 +81,7 @@ impl RawMooseFsConfig {
             data_dir,
             cgi_port,
         });
+
         (
             values.map(|values| Self { values, master, cgi_port_at: f.position_of("cgi_port") }),
             metalogger,

@@ -66,12 +66,14 @@ impl ClientMount {
             .bool()
             .unwrap_or(true);
         let mut options = Vec::new();
+
         for option in written.unwrap_or_default() {
             match mount_option::check_mount_option(&option.value, form) {
                 Ok(()) => options.push(option.value),
                 Err(fault) => f.reader.error(option.at, fault.message, fault.fix),
             }
         }
+
         let Located { value: path, at } = path?;
         Some(Located::new(Self { path, folder, port, options, password, form, present }, at))
     }

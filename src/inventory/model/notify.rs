@@ -50,6 +50,7 @@ impl NotifyConfig {
             .key("to", "mail recipients, at most 16")
             .read_with(ValueShape::text_or_list(), read_recipients)
             .unwrap_or_default();
+
         // A value that was rejected does not count as missing.
         let has_accounts = matches!(f.get("smtp").map(|tree| &tree.kind), Some(YamlValue::List(items)) if !items.is_empty());
         let has_receivers = !to.is_empty() || f.reader.diagnostics.error_count() != before;
@@ -67,6 +68,7 @@ impl NotifyConfig {
                 "add `smtp: [{host: …, from: …}]`",
             );
         }
+
         if f.get("heartbeat").is_some() && !has_receivers && f.get("webhook").is_none() {
             let advice = "add `webhook`, or `to` and `smtp`: a heartbeat only shows that a master \
                           serves";
@@ -76,6 +78,7 @@ impl NotifyConfig {
                 advice,
             );
         }
+
         Self {
             smtp,
             to,
@@ -154,6 +157,7 @@ fn read_recipients(
             ),
         }
     }
+
     if to.len() > MAX_RECIPIENTS {
         let message = format!("{} mail recipients exceed the limit of {MAX_RECIPIENTS}", to.len());
         reader.error(tree.at, message, "send to a mailing list");
@@ -189,6 +193,7 @@ impl WebhookConfig {
                 )
             },
         );
+
         let url = url?;
         if let (Some(tree), true) =
             (f.get("token").or(f.get("headers")), url.expose().starts_with("http:"))
@@ -231,6 +236,7 @@ impl SmtpAccount {
             .key("security", "starttls (default), tls, or none: unencrypted")
             .one_of(&["none", "starttls", "tls"]);
         let security = security.unwrap_or("starttls");
+
         // RFC 6409 and RFC 8314 define the submission ports for STARTTLS and implicit TLS. Without
         // encryption, the relay port is used.
         let default_port = match security {
@@ -243,6 +249,7 @@ impl SmtpAccount {
             .text(rule::validate_smtp_user);
         let password =
             f.key("password", "password of the SMTP user").secret(rule::validate_password);
+
         match (f.get("user"), f.get("password")) {
             (Some(tree), None) => f.reader.error(
                 tree.at,
@@ -263,6 +270,7 @@ impl SmtpAccount {
             }
             _ => {}
         }
+
         Some(Self {
             host: host?,
             port: port.unwrap_or(default_port),

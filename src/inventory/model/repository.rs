@@ -110,6 +110,7 @@ impl PackageMirror {
             .key("components", "apt: components; default main, none for a flat repository")
             .text_list();
         let mut components = Vec::new();
+
         for item in written.unwrap_or_default() {
             match rule::validate_apt_name(&item.value) {
                 Ok(()) => components.push(item.value),
@@ -118,6 +119,7 @@ impl PackageMirror {
                 }
             }
         }
+
         let flat = suite.ends_with('/');
         if flat && !components.is_empty() {
             f.reader.error(
@@ -128,6 +130,7 @@ impl PackageMirror {
         } else if !flat && components.is_empty() {
             components.push("main".to_owned());
         }
+
         let key = f
             .key("key", "the signing key itself, ASCII armoured; usually `!file key.asc`")
             .read_with(ValueShape::Secret, read_signing_key);
@@ -136,6 +139,7 @@ impl PackageMirror {
                 format!("{} has no signing key: its packages cannot be verified", f.label);
             f.reader.diagnostics.warn(f.at, message, "add `key: !file key.asc`");
         }
+
         let exclusive = f
             .key("exclusive", "apt: use only this repository, for every package; default false")
             .bool();

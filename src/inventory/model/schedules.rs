@@ -73,6 +73,7 @@ impl JobSchedules {
             )
             .warn_if_empty("the volume is not verified")
             .section_or_shorthand(("verify", Some("schedule")), VerifySchedule::read);
+
         let snapshots = f.key("snapshots", "snapshots of directories or tenants").list(
             ("snapshot", None),
             "a snapshot",
@@ -110,6 +111,7 @@ impl BackupSchedule {
                  other servers",
             )
             .text_list();
+
         if written_nodes.as_ref().is_some_and(Vec::is_empty) {
             f.reader.error(
                 f.position_of("nodes"),
@@ -117,6 +119,7 @@ impl BackupSchedule {
                 "write for example `nodes: [node1, node3]`, or remove the key",
             );
         }
+
         let directory = f
             .key("directory", "backup directory on each backup node; default /var/backups/mfs")
             .text(rule::validate_mount_path);
@@ -126,6 +129,7 @@ impl BackupSchedule {
                 "how many backups each node keeps; default 24 hourly, 7 daily and 4 weekly",
             )
             .section_or_shorthand(("keep", Some("last")), read_retention);
+
         let after = f
             .key(
                 "after",
@@ -146,6 +150,7 @@ impl BackupSchedule {
                     read_schedule(reader, tree, label)
                 })
             });
+
         Self {
             nodes: Vec::new(),
             written_nodes,
@@ -189,11 +194,13 @@ impl SnapshotSchedule {
                 found.map(|raw| raw.tenant.folder.clone())
             },
         );
+
         if f.get("path").is_some() == f.get("tenant").is_some() {
             let example = "write for example `{path: /projects, schedule: daily, keep: {daily: \
                            7}}`";
             f.reader.error(f.at, "a snapshot needs either `path` or `tenant`", example);
         }
+
         let schedule = f
             .required_key("schedule", "snapshot schedule, e.g. hourly or `daily 02:30`")
             .read_with(ValueShape::Text, read_schedule);
@@ -256,6 +263,7 @@ fn read_retention(f: &mut FieldReader<'_, '_>) -> Option<Retention> {
             "number of weekly backups or snapshots to keep (the last of each week)",
         ),
     };
+
     if retention != Retention::default() {
         return Some(retention);
     }

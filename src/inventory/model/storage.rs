@@ -62,6 +62,7 @@ impl RawMasterStorage {
                  only use the volume group",
             )
             .one_of(&["partition", "whole-disk", "existing-vg"]);
+
         Self {
             // An invalid disk has been reported here and must not also be reported as missing.
             disk: disk.or_else(|| f.get("disk").map(|tree| Located::new(String::new(), tree.at))),
@@ -152,6 +153,7 @@ impl ChunkDisk {
                 "block device mounted at the path; default: the directory is used as it is",
             )
             .text(rule::validate_device_path);
+
         let lvm = f
             .key("lvm", "create this logical volume on the device, `vg/lv`")
             .text(rule::validate_lvm_pair);
@@ -164,6 +166,7 @@ impl ChunkDisk {
                 "add `device: /dev/…`: the volume is created on it",
             );
         }
+
         let Located { value: path, at } = path?;
         let lvm = lvm
             .and_then(|pair| pair.split_once('/').map(|(vg, lv)| (vg.to_owned(), lv.to_owned())));
@@ -198,6 +201,7 @@ fn read_disk_limit(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -
         );
         return Some(text.value);
     }
+
     let limit = reader.read_valid_text(tree, label, rule::validate_disk_limit)?;
     reader.warn_if_unitless(&limit, label);
     Some(limit.value)

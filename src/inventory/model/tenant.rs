@@ -58,6 +58,7 @@ impl RawTenant {
                 "give the tenant its own directory, e.g. /business1",
             );
         }
+
         let owner = f
             .key("owner", "owner of the directory, `user:group` or `uid:gid`")
             .text(rule::validate_owner);
@@ -71,6 +72,7 @@ impl RawTenant {
                 ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 7777)]),
                 read_permissions,
             );
+
         let network = share::read_network(f, "addresses that may mount the directory; default *");
         let password = f
             .key("password", "password of the tenant's export")
@@ -86,6 +88,7 @@ impl RawTenant {
                  directory",
             )
             .int(1, 9);
+
         let class = f
             .key(
                 "class",
@@ -100,6 +103,7 @@ impl RawTenant {
                 "remove one of them: goal 2 is the storage class 2CP",
             );
         }
+
         let trashtime = f
             .key(
                 "trashtime",
@@ -110,6 +114,7 @@ impl RawTenant {
                 ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 4_294_967_295)]),
                 read_trashtime,
             );
+
         let quota = f
             .key(
                 "quota",
@@ -126,6 +131,7 @@ impl RawTenant {
                  header): set the quota 64 MiB higher than the data",
             );
         }
+
         let clients = f
             .key("clients", "client nodes that mount the directory")
             .text_list()
@@ -144,6 +150,7 @@ impl RawTenant {
             form,
             ..ClientMount::with_defaults(point.value.clone())
         };
+
         let options =
             options.unwrap_or_else(|| ["rw", "alldirs", "maproot=0"].map(str::to_owned).to_vec());
         let tenant = Tenant {
@@ -192,6 +199,7 @@ fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Opt
         );
         return None;
     };
+
     if seconds > unit::MAX_TRASHTIME_SECS {
         reader.diagnostics.warn(
             text.at,
@@ -199,6 +207,7 @@ fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Opt
             "write 2730d",
         );
     }
+
     if unit::is_missing_time_unit(&text.value) {
         let message = format!(
             "trash time {seconds} has no unit: it is {seconds} seconds, and MooseFS keeps deleted \
@@ -210,6 +219,7 @@ fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Opt
             format!("write {seconds}d for days, {seconds}h for hours, or 1h"),
         );
     }
+
     if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&text.value) {
         reader.diagnostics.warn(text.at, warning, advice);
     }
@@ -223,6 +233,7 @@ fn read_permissions(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> O
     let mode = u32::from_str_radix(digits, 8)
         .ok()
         .filter(|m| *m <= 0o7777 && digits.len() >= 3 && !digits.starts_with('+'));
+
     // A program that reads 0770 as an octal number writes it back as 504.
     let is_number =
         matches!(tree.kind, YamlValue::Scalar { plain: true, .. }) && !text.value.starts_with('0');
@@ -236,6 +247,7 @@ fn read_permissions(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> O
         ),
         None => "write 0770".to_owned(),
     };
+
     match mode {
         None => {
             reader.error(text.at, format!("mode {:?} is not octal permissions", text.value), hint)

@@ -55,6 +55,7 @@ impl VirtualIp {
                  addresses; default 24",
             )
             .int(1, 32);
+
         let interface = "interface on the masters; default: the one that carries the node's own \
                          address";
         let interface = f.key("interface", interface).text(rule::validate_interface_name);
@@ -104,6 +105,7 @@ pub fn read_host_address(
         reader.error(text.at, format!("{label} is not an IPv4 address: {:?}", text.value), hint);
         return None;
     };
+
     if address.is_loopback()
         || address.is_unspecified()
         || address.is_multicast()

@@ -174,6 +174,7 @@ mod tests {
             SECRET[..12].to_owned(),
             SECRET[7..].to_owned(),
         ];
+
         for variant in variants {
             let masked = scrubber.scrub(&format!("before {variant} after"));
             assert!(masked.starts_with("before ") && masked.ends_with(" after"), "{masked}");

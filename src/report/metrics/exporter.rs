@@ -35,6 +35,7 @@ pub fn render_exporter_metrics(stats: &ExporterStats) -> String {
                 );
             }
         };
+
     metric(
         "mfs_exporter_snapshot_age_seconds",
         "gauge",
@@ -70,6 +71,7 @@ pub fn render_exporter_metrics(stats: &ExporterStats) -> String {
         "",
         Some(stats.interval),
     );
+
     let version = format!(",version=\"{}\"", env!("CARGO_PKG_VERSION"));
     metric(
         "mfs_exporter_info",

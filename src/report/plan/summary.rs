@@ -33,6 +33,7 @@ pub fn render_stages(plan: &ClusterPlan) -> String {
         };
         out += &format!("  {:<14} {}: {actions} on {names}\n", stage.id, stage.title);
     }
+
     for host in &plan.hosts {
         out.extend(
             host.unknown.iter().map(|reason| format!("{}: not known: {reason}\n", host.node)),

@@ -58,6 +58,7 @@ pub fn metalogger_row(report: &ClusterReport, node: &NodeView, wide: bool) -> Ve
         (None, Some(copy)) if copy.next_change.is_none() => text_cell("no copy", CellTone::Warn),
         _ => unknown_cell(),
     };
+
     let saved = copy.map_or_else(unknown_cell, |c| match (c.saved_version, c.saved_age) {
         (Some(_), Some(seconds)) if !wide => {
             text_cell(format!("{} old", age(seconds)), CellTone::Plain)
@@ -68,6 +69,7 @@ pub fn metalogger_row(report: &ClusterReport, node: &NodeView, wide: bool) -> Ve
         (Some(version), None) => text_cell(format_number(version), CellTone::Plain),
         (None, _) => text_cell("none", CellTone::Warn),
     });
+
     vec![
         text_cell(&node.name, CellTone::Plain),
         boolean_cell(node.metalogger_running, "running", "stopped", Some(true)),
@@ -100,6 +102,7 @@ pub fn client_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
                     if s.connections == 0 { CellTone::Warn } else { CellTone::Good },
                 ),
             };
+
             let session_cell = |format: fn(&ClientSession) -> String| {
                 session.map_or_else(dash_cell, |s| text_cell(format(s), CellTone::Plain))
             };
@@ -117,6 +120,7 @@ pub fn client_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
                 },
                 session_cell(|s| format_number(s.operations.1)),
             ];
+
             if wide {
                 row.insert(4, id);
                 row.push(session_cell(|s| format_number(s.operations.0)));

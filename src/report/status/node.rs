@@ -64,6 +64,7 @@ pub fn render_node_list(
                 if health::is_healthy(&findings) { CellTone::Good } else { CellTone::Bad },
             ),
         };
+
         vec![
             plain_cell(&node.name),
             plain_cell(node.address.to_string()),
@@ -71,6 +72,7 @@ pub fn render_node_list(
             state,
         ]
     };
+
     render_table(
         "",
         &["node", "address", "roles", "state"],
@@ -93,6 +95,7 @@ pub fn node_list_json(cluster: &Cluster, report: &ClusterReport, findings: &[Fin
             "healthy": node.reachable && health::is_healthy(&findings_about(node, findings)),
         })
     };
+
     json!({
         "format": JSON_FORMAT_VERSION,
         "cluster": report.cluster,

@@ -25,6 +25,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
     let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
     let mut out = table("Chunks by goal (rows) and existing replicas (columns)", &headers, &rows);
     out += &wrap_paragraph("  ", &describe_counting_progress(master), wrap_width);
+
     let OptionalStats { quotas, classes, .. } = &master.optional_stats;
     if let Some(classes) = classes {
         let used = classes
@@ -64,6 +65,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
             ["class", "replicas", "achievable", "files", "directories", "under", "exact", "over"];
         out += &table("Storage classes in use", &headers, &rows);
     }
+
     if let Some(quotas) = quotas.as_ref().filter(|q| !q.is_empty()) {
         let rows: Vec<Vec<TableCell>> = quotas.iter().map(quota_row).collect();
         out += &table(
@@ -72,6 +74,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
             &rows,
         );
     }
+
     out += "\n";
     out += &wrap_paragraph(
         "Check of all files: ",
@@ -102,6 +105,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
         };
         out += &wrap_paragraph("Missing chunks: ", &text, wrap_width);
     }
+
     if !master.optional_stats.missing_files.is_empty() {
         let files = master.optional_stats.missing_files.join(", ");
         out += &wrap_paragraph(
@@ -110,6 +114,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
             wrap_width,
         );
     }
+
     for reason in &master.optional_stats.decode_errors {
         out += &wrap_paragraph("Could not decode: ", reason, wrap_width);
     }
@@ -143,6 +148,7 @@ pub fn goal_matrix_table(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<TableCel
     let number = |n: usize| if n == top { format!("{n}+") } else { n.to_string() };
     let mut headers = vec!["goal".to_owned()];
     headers.extend((0..=max_copies).map(number));
+
     let cell = |goal: usize, copies: usize, count: u32| match (goal, copies, count) {
         (_, _, 0) => dash_cell(),
         (1.., 0, n) => text_cell(format_number(u64::from(n)), CellTone::Bad),
@@ -154,6 +160,7 @@ pub fn goal_matrix_table(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<TableCel
         }
         (_, _, n) => text_cell(format_number(u64::from(n)), CellTone::Plain),
     };
+
     let rows = table.iter().enumerate().filter(|(_, row)| row.iter().any(|n| *n > 0)).map(
         |(goal, row)| {
             let name = if goal == 0 { "deleted".to_owned() } else { number(goal) };
@@ -182,6 +189,7 @@ fn quota_row(quota: &DirectoryQuota) -> Vec<TableCell> {
             if limits.is_empty() { String::new() } else { format!(" of {}", limits.join(", ")) };
         text_cell(format(bound.used) + &limits, CellTone::Plain)
     };
+
     let share = quota.state.max_used_fraction().unwrap_or(0.0);
     let percent = (share * 100.0).round() as u64;
     vec![
@@ -223,6 +231,7 @@ fn describe_file_check_loop(stats: &OptionalStats, now: i64) -> String {
     if check.ended.is_none() || check.files == 0 {
         return "no full check finished since the master started".to_owned();
     }
+
     let text = if check.messages.is_empty() {
         String::new()
     } else {

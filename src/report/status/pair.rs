@@ -153,6 +153,7 @@ pub fn describe_running_sync(report: &ClusterReport) -> Option<String> {
             node.name
         ),
     };
+
     let mut text = format!("{description}: {:.1} % done", sync.percent);
     if let Some(left) = sync.left_kib {
         text += &format!(", {} left", format_bytes(left.saturating_mul(1024)));

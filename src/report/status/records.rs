@@ -30,6 +30,7 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
             ))
         }
     };
+
     let rehearsal = match &records.rehearsal {
         None => format!(
             "none known on this machine ({backups}); `mfsctl restore-meta --rehearse` runs one"
@@ -47,6 +48,7 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
             ))
         }
     };
+
     let switchover = match &records.switchover {
         None => format!(
             "none known in the history of {}",
@@ -60,6 +62,7 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
             describe_gap_and_result(last.gap_ms, &last.result)
         )),
     };
+
     let drill = match &records.drill {
         None => "none known; `mfsctl drill` tests that the standby takes over".to_owned(),
         Some(last) => {
@@ -71,6 +74,7 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
             ))
         }
     };
+
     let mut lines = describe_scheduled_jobs(&records.jobs, now);
     if records.jobs.iter().any(|status| matches!(status.job.task, JobTask::Backup(_))) {
         lines.extend(records.backup.as_ref().map(|_| ("Last backup from this machine: ", backup)));
@@ -83,6 +87,7 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
     } else {
         lines.extend([("Last backup: ", backup), ("Last test restore: ", rehearsal)]);
     }
+
     lines.extend([("Last switchover: ", switchover), ("Last drill: ", drill)]);
     lines
 }
@@ -99,6 +104,7 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
             .filter_map(|status| Some(status.last_success()?.time))
             .max()
     };
+
     let backup = manual(
         records.backup.as_ref().filter(|last| last.degraded.is_empty()).map(|last| &last.time),
     );
@@ -121,6 +127,7 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
             ),
         ),
     ];
+
     let parts: Vec<String> = times
         .into_iter()
         .filter_map(|(kind, time)| Some(format!("{kind} {}", format_time_ago(now, time?)?)))

@@ -73,6 +73,7 @@ fn disk_row(
         | ChunkserverDisk { last_error: Some(_), .. } => CellTone::Warn,
         _ => CellTone::Good,
     };
+
     let error = disk.last_error.map_or_else(dash_cell, |e| {
         let when = format_time_ago(report.observed_at, i64::from(e.time))
             .unwrap_or_else(|| format!("{} (epoch)", e.time));
@@ -95,6 +96,7 @@ fn disk_row(
             )
         }
     };
+
     vec![
         text_cell(node, CellTone::Plain),
         text_cell(&disk.path, CellTone::Plain),
@@ -138,6 +140,7 @@ fn chunkserver_row(
         row.resize_with(chunkserver_headers(wide).len(), dash_cell);
         return row;
     };
+
     let master = report.master_report().map(|t| t.version);
     let version = server.version.map_or_else(dash_cell, |v| {
         let same = master == Some(v);
@@ -161,6 +164,7 @@ fn chunkserver_row(
         },
         text_cell(format_number(u64::from(server.chunks)), CellTone::Plain),
     ];
+
     if wide {
         row.push(text_cell(
             server.errors.to_string(),
@@ -206,6 +210,7 @@ pub fn chunkserver_state_cell(
             None => unknown_cell(),
         };
     };
+
     match (server.connected, server.maintenance) {
         (true, MaintenanceMode::Off) => text_cell("connected", CellTone::Good),
         (true, _) => text_cell("maintenance", CellTone::Warn),

@@ -46,6 +46,7 @@ pub fn render_summary(report: &ClusterReport, width: usize) -> String {
                 .and_then(|records| records::summarize_records(records, report.observed_at)),
         ),
     ];
+
     lines
         .into_iter()
         .filter_map(|(label, text)| {

@@ -114,6 +114,7 @@ impl TopScreen {
         else {
             return Vec::new();
         };
+
         let mut lines =
             vec![String::new(), format!("{} {}", client.client, sanitize_line(&client.mount))];
         lines.extend(client.programs.iter().map(|program| {
@@ -125,6 +126,7 @@ impl TopScreen {
                 program_directory(program)
             )
         }));
+
         let mut kinds: Vec<(&String, &f64)> = client.operations.iter().collect();
         kinds.sort_by(|a, b| b.1.total_cmp(a.1));
         let kinds: Vec<String> =
@@ -157,6 +159,7 @@ impl TopScreen {
             bold,
         ));
         frame.render_widget(Paragraph::new(lines), top);
+
         let mut texts = self
             .current_grid()
             .render_lines(usize::from(body.width).saturating_sub(1))
@@ -172,6 +175,7 @@ impl TopScreen {
                 Line::raw(text)
             });
         }
+
         frame.render_widget(Paragraph::new(lines), body);
         frame.render_widget(
             Paragraph::new(details.into_iter().map(Line::raw).collect::<Vec<_>>()),

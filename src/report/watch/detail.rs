@@ -133,6 +133,7 @@ fn add_node_details(model: &DashboardModel, name: &str, page: &mut DetailPage) {
         }
         (None, _) => page.add_field("answers", "yes"),
     }
+
     page.add_findings(model, name);
     if let Some(disks) = view.disks.as_ref().filter(|d| !d.is_empty()) {
         page.add_heading("Disks");
@@ -152,6 +153,7 @@ fn add_node_details(model: &DashboardModel, name: &str, page: &mut DetailPage) {
             );
         }
     }
+
     page.add_heading("The node");
     page.add_fields_of(view, &["name", "roles", "reachable", "unreachable_reason"]);
     let Some(master) = model.displayed.master_report() else { return };
@@ -165,6 +167,7 @@ fn add_node_details(model: &DashboardModel, name: &str, page: &mut DetailPage) {
         page.add_heading("Metalogger, as reported by the master");
         page.add_fields_of(logger, &[]);
     }
+
     for session in
         master.sessions.iter().filter(|s| model.displayed.is_source_address(view, s.address))
     {
@@ -183,6 +186,7 @@ fn add_cluster_details(model: &DashboardModel, page: &mut DetailPage) {
             CellTone::Bad,
         );
     }
+
     page.add_findings(model, CLUSTER);
     page.add_heading("Space");
     page.add_paragraph("", &storage::summarize_space(&model.displayed), CellTone::Plain);
@@ -191,6 +195,7 @@ fn add_cluster_details(model: &DashboardModel, page: &mut DetailPage) {
             page.add_paragraph(title, &content, CellTone::Plain);
         }
     }
+
     let text = optional_stats::render_optional_stats(
         &model.displayed,
         false,

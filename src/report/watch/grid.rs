@@ -49,6 +49,7 @@ pub fn fit_column_widths(grid: &TextGrid, max_width: usize) -> Vec<usize> {
             *width = (*width).max(display_width(text));
         }
     }
+
     let total = |widths: &[usize]| widths.iter().sum::<usize>() + widths.len().saturating_sub(1);
     while total(&widths) > max_width {
         let shrink_widest =
@@ -61,6 +62,7 @@ pub fn fit_column_widths(grid: &TextGrid, max_width: usize) -> Vec<usize> {
             };
         let one = 1.min(widths.len());
         let (first, rest) = widths.split_at_mut(one);
+
         if !shrink_widest(rest, 6)
             && !shrink_widest(first, 6)
             && !shrink_widest(rest, 3)

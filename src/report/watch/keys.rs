@@ -13,6 +13,7 @@ pub fn map_key_event(event: KeyEvent) -> Option<KeyAction> {
     if event.modifiers.contains(KeyModifiers::CONTROL) {
         return (event.code == KeyCode::Char('c')).then_some(KeyAction::Quit);
     }
+
     Some(match event.code {
         KeyCode::Tab => KeyAction::Next,
         KeyCode::BackTab => KeyAction::Previous,

@@ -236,14 +236,17 @@ impl DashboardModel {
                 }
             }
         }
+
         let master = MasterQueryResult::from_replies(master_replies)
             .unwrap_or(MasterQueryResult::silent("no node could reach it"));
         if let MasterQueryResult::Answered { .. } = &master {
             self.displayed.master = master.clone();
         }
+
         self.report.nodes = nodes;
         self.report.master = master;
         self.displayed.nodes = displayed;
+
         // `as` saturates
         self.report.observed_at = self.now as i64;
         self.displayed.observed_at = self.now as i64;

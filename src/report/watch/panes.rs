@@ -82,6 +82,7 @@ fn metalogger_grid(model: &DashboardModel, wide: bool) -> TextGrid {
         "age" => nodes.sort_by_key(|n| Reverse(copy(n).change_age.unwrap_or(i64::MAX))),
         _ => {}
     }
+
     let columns: &[usize] = if wide { &[0, 1, 2, 3, 4, 5, 6] } else { &[0, 2, 4, 5] };
     let rows = nodes.into_iter().map(|n| {
         let mut cells = members::metalogger_row(&model.displayed, n, wide);
@@ -101,6 +102,7 @@ fn client_grid(model: &DashboardModel, wide: bool) -> TextGrid {
         mounts
             .extend(node.mounts.iter().map(|m| (node, m, model.displayed.session(node, &m.path))));
     }
+
     let rate = |s: Option<&ClientSession>| s.and_then(|s| model.session_rates.get(&s.id).copied());
     match selected_sort_order(model, DashboardPane::Clients) {
         // `as` saturates
@@ -110,6 +112,7 @@ fn client_grid(model: &DashboardModel, wide: bool) -> TextGrid {
         "seen" => mounts.sort_by_key(|(_, _, s)| s.map_or(2, |s| u8::from(s.connections > 0))),
         _ => {}
     }
+
     let rows = mounts.into_iter().map(|(node, mount, session)| {
         let last_seen = match (session, model.displayed.master_report()) {
             (Some(s), _) => members::last_seen_cell(&model.displayed, s),
@@ -126,6 +129,7 @@ fn client_grid(model: &DashboardModel, wide: bool) -> TextGrid {
             last_seen,
             speed,
         ];
+
         if wide {
             let session_cell = |format: fn(&ClientSession) -> String| {
                 session.map_or_else(dash_cell, |s| text_cell(format(s), CellTone::Plain))
@@ -136,6 +140,7 @@ fn client_grid(model: &DashboardModel, wide: bool) -> TextGrid {
         }
         node_row(model, node, cells)
     });
+
     let mut headers = vec!["node", "mount", "there", "seen", "ops/s"];
     if wide {
         headers.extend(["last hour", "open", "version"]);
@@ -155,6 +160,7 @@ fn chunkserver_grid(model: &DashboardModel, wide: bool) -> TextGrid {
         "chunks" => nodes.sort_by_key(|n| Reverse(server(n).map_or(0, |s| s.chunks))),
         _ => {}
     }
+
     let bar_width = if wide { 10 } else { 5 };
     let used = |part, whole| {
         (
@@ -166,6 +172,7 @@ fn chunkserver_grid(model: &DashboardModel, wide: bool) -> TextGrid {
             storage::usage_tone(part, whole),
         )
     };
+
     let mut rows = Vec::new();
     for node in nodes {
         let entry = server(node);
@@ -187,6 +194,7 @@ fn chunkserver_grid(model: &DashboardModel, wide: bool) -> TextGrid {
                 entry.map_or_else(dash_cell, |s| text_cell(s.queue.to_string(), CellTone::Plain)),
             );
         }
+
         let columns = cells.len();
         rows.push(node_row(model, node, cells));
         // Disks with a problem always get a row; the others only if the terminal is tall enough.
@@ -205,6 +213,7 @@ fn chunkserver_grid(model: &DashboardModel, wide: bool) -> TextGrid {
             rows.push(node_row(model, node, cells));
         }
     }
+
     let mut headers = vec!["node", "state", "disks", "used"];
     if wide {
         headers.extend(["chunks", "errors", "queue"]);
@@ -222,6 +231,7 @@ fn findings_grid(model: &DashboardModel) -> TextGrid {
         "rule" => findings.sort_by(|a, b| (a.rule, &a.subject).cmp(&(b.rule, &b.subject))),
         _ => {}
     }
+
     let rows = findings.into_iter().map(|f| {
         let cells = vec![
             text_cell(f.severity.as_str(), severity_tone(f.severity)),

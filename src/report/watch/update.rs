@@ -123,6 +123,7 @@ fn apply_observation(model: &mut DashboardModel, observation: NodePollResult) {
         }
         Err(reason) => poll_state.last_error = Some(reason),
     }
+
     model.rebuild_reports();
     // Rates are updated only if the master's report that is in use came with this observation.
     if let MasterQueryResult::Answered { through, report, .. } = &model.report.master

@@ -59,6 +59,7 @@ pub fn draw_dashboard(frame: &mut Frame, model: &DashboardModel, color: bool) {
         frame.render_widget(Paragraph::new(text), area);
         return;
     }
+
     let view = DashboardView { model, color };
     let [head, body, foot] =
         Layout::vertical([Constraint::Length(1), Constraint::Min(0), Constraint::Length(1)])
@@ -108,6 +109,7 @@ impl DashboardView<'_> {
         } else {
             (format!("querying {} nodes", model.cluster.nodes.len()), CellTone::Dim)
         };
+
         // `as` saturates
         let clock = jiff::Timestamp::from_second(model.now as i64)
             .map_or_else(|_| String::new(), |t| t.strftime("%H:%M:%S UTC").to_string());
@@ -126,6 +128,7 @@ impl DashboardView<'_> {
                 model.interval
             )
         };
+
         let name = format!("{}: ", sanitize_line(&model.displayed.cluster));
         let free_width = usize::from(area.width)
             .saturating_sub(grid::display_width(&name) + grid::display_width(&right) + 1);
@@ -176,6 +179,7 @@ impl DashboardView<'_> {
             Constraint::Min(3),
         ])
         .areas(left);
+
         let (first, second) = if tall { (7, 10) } else { (5, 5) };
         let beside = right.height.saturating_sub(first + second);
         let servers =
@@ -187,6 +191,7 @@ impl DashboardView<'_> {
             Constraint::Min(3),
         ])
         .areas(right);
+
         self.draw_pair_pane(frame, pair);
         self.draw_table_pane(frame, logger, DashboardPane::Metaloggers, &self.metaloggers_title());
         self.draw_table_pane(frame, clients, DashboardPane::Clients, "Clients");
@@ -282,6 +287,7 @@ impl DashboardView<'_> {
                 .map(|((text, style), width)| Span::styled(pad_or_truncate(text, *width), style));
             before.zip(cells).flat_map(|(before, cell)| [before, cell]).collect::<Line<'static>>()
         };
+
         let mut lines = vec![line(
             " ",
             grid.headers.iter().map(|header| (*header, self.tone_style(CellTone::Dim))).collect(),
@@ -316,6 +322,7 @@ impl DashboardView<'_> {
             .saturating_sub(1);
         let selected = self.model.cursor[DashboardPane::Pair.index()];
         let mut names = vec![Span::raw(" ".repeat(first + 1))];
+
         for (at, node) in masters.iter().enumerate() {
             let focused = self.model.focus == DashboardPane::Pair && at == selected;
             let (text, tone) = panes::node_label_cell(self.model, &node.name);
@@ -328,6 +335,7 @@ impl DashboardView<'_> {
             names.push(Span::styled(pad_or_truncate(&text, width), style));
             names.push(Span::raw(" "));
         }
+
         let mut lines = vec![Line::from(names)];
         for row in rows {
             let mut cells = row.into_iter();
@@ -340,6 +348,7 @@ impl DashboardView<'_> {
                 Span::styled(pad_or_truncate(&name, first), self.tone_style(CellTone::Dim)),
                 Span::raw(" "),
             ];
+
             for (node, (text, tone)) in masters.iter().zip(cells) {
                 let stale = self.model.unresponsive_reason(&node.name).is_some();
                 spans.push(Span::styled(
@@ -383,6 +392,7 @@ impl DashboardView<'_> {
                     width,
                 ));
             }
+
             let speed = sync.speed_kib_s.map_or_else(
                 || "speed ?".to_owned(),
                 |s| format!("{}/s", format_bytes(s.saturating_mul(1024))),
@@ -424,6 +434,7 @@ impl DashboardView<'_> {
                 );
             }
         }
+
         let rest = area_below(inner, lines.len());
         frame.render_widget(Paragraph::new(lines), inner);
         if self.model.resync_samples.iter().flatten().any(|speed| *speed > 0) && rest.height > 0 {
@@ -447,6 +458,7 @@ impl DashboardView<'_> {
             );
             return;
         };
+
         let sum = &master.chunks.all;
         let counted = |name: &str, count: u64, tone: CellTone| {
             Span::styled(
@@ -459,6 +471,7 @@ impl DashboardView<'_> {
             counted("endangered", sum.endangered, CellTone::Warn),
             counted("under goal", sum.undergoal, CellTone::Warn),
         ])];
+
         if sum.missing > 0 {
             // The command comes first, because a long path is truncated.
             let files = match master.optional_stats.missing_files.first() {
@@ -470,6 +483,7 @@ impl DashboardView<'_> {
             };
             lines.push(self.styled_line(&files, CellTone::Bad, width));
         }
+
         let info = &master.info;
         let used = info.total_space.saturating_sub(info.free_bytes());
         let space = format!(
@@ -495,6 +509,7 @@ impl DashboardView<'_> {
                 format_number(sum.overgoal)
             );
             lines.insert(1, self.styled_line(&text, CellTone::Plain, width));
+
             let (headers, rows) = optional_stats::goal_matrix_table(&master.chunks);
             let free_lines = usize::from(inner.height).saturating_sub(lines.len() + 2);
             if free_lines > 1 && !rows.is_empty() {
@@ -505,6 +520,7 @@ impl DashboardView<'_> {
                 lines.extend(matrix.take(free_lines).map(|cells| self.fixed_width_line(&cells, 7)));
             }
         }
+
         let rest = area_below(inner, lines.len());
         frame.render_widget(Paragraph::new(lines), inner);
         if rest.height > 0 {
@@ -532,6 +548,7 @@ impl DashboardView<'_> {
             );
             return;
         }
+
         self.draw_table_pane(
             frame,
             area,
@@ -590,6 +607,7 @@ impl DashboardView<'_> {
             (from + height).min(lines.len()),
             lines.len()
         );
+
         let block = self
             .overlay_block()
             .title(Span::styled(title, self.tone_style(tone).add_modifier(Modifier::BOLD)));

@@ -96,6 +96,7 @@ pub fn ensure_file(
         FileFact::Directory(_) => return Err(not_a_file_refusal(&file.path, "a directory")),
         FileFact::Other(kind) => return Err(not_a_file_refusal(&file.path, kind)),
     };
+
     if let Some(mount) =
         view.facts.mounts.containing_mount(&file.path).filter(|mount| mount.is_read_only())
     {
@@ -111,6 +112,7 @@ pub fn ensure_file(
             ),
         });
     }
+
     if view.facts.mounts.mounted_at(&file.path).is_some() {
         let path = &file.path;
         return Err(StepRefusal {
@@ -124,6 +126,7 @@ pub fn ensure_file(
             ),
         });
     }
+
     let title = match existing_content {
         None => format!("write {}", file.path),
         Some(text) if *text == file.content => {
@@ -131,6 +134,7 @@ pub fn ensure_file(
         }
         Some(_) => format!("change {}", file.path),
     };
+
     // If an earlier action of this plan writes the file, the diff starts from that content instead
     // of the surveyed one.
     file.previous_content = file.previous_content.or_else(|| existing_content.cloned());
@@ -203,6 +207,7 @@ mod tests {
             options: vec!["rw".into()],
         };
         world.facts_mut("node3").mounts.mounted.push(hosts);
+
         let text = world.view("node3").facts.files.content("/etc/hosts").unwrap().to_owned();
         let refusal =
             ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", "x\n")).unwrap_err();
@@ -229,6 +234,7 @@ mod tests {
             options: vec!["ro".into()],
         };
         world.facts_mut("node1").mounts.mounted.push(usr);
+
         let refusal = ensure_file(&world.view("node1"), script()).unwrap_err();
         assert!(
             refusal.found.starts_with("/usr on node1 is read-only")
@@ -236,6 +242,7 @@ mod tests {
             "{refusal:?}"
         );
         assert!(ensure_file(&world.view("node2"), script()).unwrap().is_some());
+
         world.set_file("node1", HA_SCRIPT, "x\n", 0o644);
         assert!(
             ensure_file(&world.view("node1"), script()).unwrap().is_none(),

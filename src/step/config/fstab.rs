@@ -229,6 +229,7 @@ mod tests {
             .unwrap(),
             None
         );
+
         let gone =
             ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[]).unwrap().unwrap();
         assert_eq!(gone.file().unwrap().content, ROOT_ONLY_FSTAB);
@@ -246,6 +247,7 @@ mod tests {
             &[client_entry("/mnt/mfs")],
         )
         .unwrap_err();
+
         assert_eq!(refusal.found, "/etc/fstab: line 3 mounts /dev/sdz1 on /mnt/mfs/ already");
         assert!(
             ensure_block(
@@ -279,6 +281,7 @@ mod tests {
                 "{:?}",
                 host.first_refusal()
             );
+
             if let [disks, mounts] = writes[..] {
                 assert_eq!(mounts.previous_content.as_ref(), Some(&disks.content));
                 assert!(
@@ -287,6 +290,7 @@ mod tests {
                 );
             }
         }
+
         world.pending_markers.insert(FstabBlock::ChunkDisks.marker());
         assert_eq!(
             reload_systemd_if_changed(&world.view("node3"), false).unwrap().cleared_markers.len(),

@@ -37,6 +37,7 @@ pub fn replace_block(
         ),
         fix: format!("add the missing marker ({begin:?} … {end:?}), or remove this one"),
     };
+
     let mut before = String::new();
     let mut after = String::new();
     let mut begin_line_number = None;
@@ -59,6 +60,7 @@ pub fn replace_block(
             before.push_str(line);
         }
     }
+
     if let (Some(at), false) = (begin_line_number, ended) {
         return Err(unpaired_refusal(at));
     }
@@ -68,6 +70,7 @@ pub fn replace_block(
     if !before.is_empty() && !before.ends_with('\n') {
         before.push('\n');
     }
+
     let block: String = std::iter::once(&begin)
         .chain(lines)
         .chain(std::iter::once(&end))

@@ -36,6 +36,7 @@ fn plan_alerts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         return Ok(plan_alert_removal(view));
     }
     let mut actions = file::ensure_files(view, render_alert_files(view)?)?;
+
     // The command calls the node program, which is installed with the HA agent's files. `--only`
     // may skip that step.
     if !node_program::is_installed(view) {
@@ -53,6 +54,7 @@ fn plan_alerts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
                 version_check,
             )
         };
+
         actions = actions
             .into_iter()
             .map(
@@ -62,12 +64,14 @@ fn plan_alerts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             )
             .collect();
     }
+
     if view.cluster.notify.ca.is_none() && file::path_exists(view.facts, alert_layout::CA) {
         actions.push(HostAction::run(
             "remove certificates that are no longer needed",
             ["rm", "-f", "--", alert_layout::CA],
         ));
     }
+
     let path_unit = view.facts.units.get(alert_layout::PATH_UNIT);
     if !path_unit.is_enabled() {
         // Enabling also makes systemd reload its unit files.
@@ -82,6 +86,7 @@ fn plan_alerts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             &actions,
         ));
     }
+
     if view.pending_markers.contains(alert_layout::RESTART_MARKER) || !path_unit.is_active() {
         // A running sender is stopped. Alerts that are still queued start it again.
         if path_unit.exists() {
@@ -135,6 +140,7 @@ fn render_alert_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> 
             })
         })
         .collect();
+
     let webhook = notify.webhook.as_ref();
     let headers: Vec<String> =
         webhook.iter().flat_map(|w| &w.headers).map(|h| shell_quote(h.expose())).collect();
@@ -149,6 +155,7 @@ fn render_alert_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> 
         "headers": headers,
         "ca": shell_quote(if notify.ca.is_some() { alert_layout::CA } else { "" }),
     });
+
     let mut conf = ManagedFile::new(
         alert_layout::CONF,
         template::render_template("mfs-alert.conf", CONFIG_TEMPLATE, context)?,
@@ -159,6 +166,7 @@ fn render_alert_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> 
         // Mask the secret in its shell-quoted form too, which is how the file contains it.
         conf = conf.with_secret(&Secret::new(shell_quote(secret.expose()))).with_secret(&secret);
     }
+
     let mut files = vec![
         ManagedFile::new(alert_layout::SCRIPT, ALERT_SCRIPT)
             .with_mode(0o755)
@@ -169,6 +177,7 @@ fn render_alert_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> 
         ManagedFile::new(alert_layout::PATH_UNIT_FILE, PATH_UNIT)
             .with_marker(alert_layout::RESTART_MARKER),
     ];
+
     if let Some(ca) = &notify.ca {
         files.push(
             ManagedFile::new(alert_layout::CA, format!("{}\n", ca.expose().trim_end()))
@@ -189,6 +198,7 @@ fn plan_alert_removal(view: &StepView) -> StepOutcome {
     if existing.is_empty() && !path_unit.is_active() && !path_unit.is_enabled() {
         return StepOutcome::Unchanged("the inventory has no `notify`".to_owned());
     }
+
     let mut actions = Vec::new();
     if path_unit.exists() {
         let argv = daemon::disable_and_stop_command(&[
@@ -200,6 +210,7 @@ fn plan_alert_removal(view: &StepView) -> StepOutcome {
                 .with_impact(ActionImpact::Interrupts),
         );
     }
+
     // The backup of a replaced file may contain an old password.
     let previous = existing.iter().map(|file| format!("{file}.mfsctl-previous"));
     let to_delete = existing
@@ -239,6 +250,7 @@ mod tests {
             password: Some(Secret::new("it's $HOME \"x\" `id`")),
             from: "mfs@example.com".into(),
         };
+
         let relay = SmtpAccount {
             host: "10.0.0.9".into(),
             port: 25,
@@ -329,6 +341,7 @@ mod tests {
         let outcome = world.plan("node1", plan_alerts);
         let text = render_outcome(&outcome);
         assert!(planned_actions(&outcome)[0].title.contains("stop the alerts"), "{text}");
+
         for gone in [
             alert_layout::SCRIPT,
             alert_layout::CONF,
@@ -339,6 +352,7 @@ mod tests {
         ] {
             assert!(text.contains(gone), "{gone} stays: {text}");
         }
+
         for file in alert_layout::FILES {
             world.facts_mut("node1").files.insert(file, FileFact::Missing);
         }
@@ -355,6 +369,7 @@ mod tests {
         let outcome = world.plan("node1", plan_alerts);
         let masked = crate::report::mask::SecretMasker::new(&world.cluster);
         install_alerts(&mut world);
+
         let conf = world.facts_mut("node1").files.content(alert_layout::CONF).unwrap().to_owned();
         let script = format!(
             "{conf}\n\
@@ -367,6 +382,7 @@ mod tests {
                         `id`||https://hooks.example.com/T0/secret-path|bearer-token|X-Key: \
                         header-secret|X-Other: o\"ther|ops@example.com night@example.com|";
         assert_eq!(text, expected);
+
         let write = planned_actions(&outcome)
             .iter()
             .filter_map(|action| action.file())
@@ -374,6 +390,7 @@ mod tests {
             .unwrap();
         assert_eq!(write.mode, 0o600);
         assert!(write.secrets.iter().any(|s| s.expose() == "bearer-token"));
+
         let shown = masked.mask(&conf);
         for secret in ["secret-path", "bearer-token", "header-secret"] {
             assert!(!shown.contains(secret), "{secret} is shown: {shown}");
@@ -387,6 +404,7 @@ mod tests {
         world.cluster.notify.smtp[0].password = Some(Secret::new("another"));
         world.cluster.notify.ca =
             Some(Secret::new("-----BEGIN CERTIFICATE-----\nx\n-----END CERTIFICATE-----"));
+
         let text = render_outcome(&world.plan_and_apply("node1", plan_alerts));
         assert!(text.contains("write 0600") && text.contains(alert_layout::CA), "{text}");
         world.pending_markers.insert(alert_layout::RESTART_MARKER.to_owned());
@@ -395,6 +413,7 @@ mod tests {
             text.contains("stop mfs-alert.service") && text.contains("restart mfs-alert.path"),
             "{text}"
         );
+
         world.pending_markers.clear();
         world.cluster.notify.ca = None;
         let text = render_outcome(&world.plan("node1", plan_alerts));

@@ -150,11 +150,13 @@ fn ensure_vip_command(view: &StepView) -> Result<Option<HostAction>, StepRefusal
         };
         return Ok(file::path_exists(view.facts, path).then(remove));
     };
+
     const HEADER: &str = "# Written by mfsctl: vip.command of the inventory. May hold credentials: \
                           0600.\n";
     let mut script = ManagedFile::new(path, format!("{HEADER}{}\n", command.run.expose()))
         .with_mode(0o600)
         .with_secret(&command.run);
+
     // A diff must not show the previous command either.
     let previous =
         view.facts.files.content(path).map(|text| text.trim_start_matches(HEADER).trim());
@@ -170,6 +172,7 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let cluster = view.cluster;
     let resource = &view.cluster.drbd.resource;
     let leaves_processes = !view.facts.has_capability(&capability::STOPS_CHILD_PROCESSES);
+
     // Only for Enterprise Linux 7 and older. Where SELinux denies vrrp_priority, later versions of
     // keepalived would try to set this nice value again for each script, once a second.
     let nice = view.facts.system.os.family() == Some(PackageFamily::Yum);
@@ -204,12 +207,14 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             template::render_template("keepalived drop-in", KEEPALIVED_DROP_IN, drop_in)?,
         ),
     ];
+
     // The program is installed first, because the script calls it.
     let mut actions: Vec<HostAction> =
         node_program::ensure_node_program(view)?.into_iter().collect();
     actions.extend(ensure_vip_command(view)?);
     actions.extend(file::ensure_files(view, files)?);
     annotate_downgrades(&mut actions);
+
     // A dry run cannot show that the settings will be written a second time, so the title mentions
     // it.
     for action in &mut actions {
@@ -221,6 +226,7 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
                 .push_str(", with the old witnesses too, until both masters use the new ones");
         }
     }
+
     // A release of mfs-ha that did not record its addresses may have added the old virtual IP.
     // Without a record, the new release would never remove it.
     if let Some(old) = settings::old_vip_in_settings(view) {
@@ -237,6 +243,7 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         actions
             .insert(0, HostAction::run(format!("record the old virtual IP {old}: {note}"), record));
     }
+
     let instance = ha_layout::drbd_instance_unit(cluster);
     let units = &view.facts.units;
     let unit_names = [
@@ -247,6 +254,7 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         ha_layout::DRBD_UNIT,
         &instance,
     ];
+
     // `ha-units` comes next, and enabling a unit makes systemd reload all unit files.
     let will_reload_anyway = unit_names[..2].iter().any(|unit| !units.get(unit).is_enabled());
     actions.extend(
@@ -336,6 +344,7 @@ mod tests {
         ] {
             world.set_unit(node, name, "active", "enabled");
         }
+
         world.facts_mut(node).ha_agent.requested_role =
             Some(if node == "node1" { "master" } else { "backup" }.to_owned());
     }
@@ -376,6 +385,7 @@ mod tests {
                 .stderr(Stdio::piped())
                 .spawn()
                 .unwrap();
+
             let _ = install
                 .stdin
                 .take()
@@ -383,6 +393,7 @@ mod tests {
                 .write_all(node_program::embedded_binary(std::env::consts::ARCH).unwrap());
             String::from_utf8(install.wait_with_output().unwrap().stderr).unwrap()
         };
+
         assert!(install("another").contains("the node program does not run here"));
         assert_eq!(std::fs::read_dir(dir.path().join("lib")).unwrap().count(), 0);
         assert_eq!(install(node_program::VERSION), "");
@@ -399,6 +410,7 @@ mod tests {
             &action_titles(&world.plan("node3", step_planner("witness"))),
             &[ha_layout::HA_PROGRAM, ha_layout::WITNESS_SCRIPT],
         );
+
         for (node, name) in [("node2", "ha-files"), ("node3", "witness")] {
             world.facts_mut(node).node_program.architecture = "riscv64".to_owned();
             let outcome = world.plan(node, step_planner(name));
@@ -479,10 +491,12 @@ mod tests {
             &current.replace("NotifyAccess=main\n", ""),
             0o644,
         );
+
         let outcome = world.plan("node1", step_planner("ha-files"));
         let [write, reload] = planned_actions(&outcome) else {
             panic!("{}", render_outcome(&outcome))
         };
+
         assert!(
             write.writes_file(ha_layout::MASTER_DROP_IN)
                 && write.file().unwrap().markers.is_empty()
@@ -500,13 +514,16 @@ mod tests {
             assert!(text.contains(&format!("| VIP_PREFIX={prefix}\n")), "{text}");
         };
         assert_prefix(&world, "24");
+
         world.facts_mut("node1").network.addresses[0].prefix = 16;
         assert_prefix(&world, "16");
         world.cluster.vip.interface = Some("vec1".into());
         assert_prefix(&world, "24");
+
         world.cluster.vip.interface = None;
         world.cluster.vip.prefix = 32;
         assert_prefix(&world, "32");
+
         // As some clouds have it.
         world.facts_mut("node1").network.addresses[0].prefix = 32;
         for (has_prefix, prefix) in [(false, "32"), (true, "24")] {
@@ -525,6 +542,7 @@ mod tests {
             !render_outcome(&world.plan("node1", step_planner("ha-files")))
                 .contains("old virtual IP")
         );
+
         world.cluster.vip.address = std::net::Ipv4Addr::new(172, 16, 0, 48);
         let outcome = world.plan("node1", step_planner("ha-files"));
         assert!(
@@ -534,6 +552,7 @@ mod tests {
             "{}",
             render_outcome(&outcome)
         );
+
         world.facts_mut("node1").network.addresses.pop();
         assert!(
             !render_outcome(&world.plan("node1", step_planner("ha-files")))
@@ -549,10 +568,12 @@ mod tests {
         world.add_vip("node1");
         world.cluster.vip.address = std::net::Ipv4Addr::new(172, 16, 0, 48);
         world.cluster.vip.interface = Some("vec1".into());
+
         let settings = |world: &StepFixture, node: &str| {
             render_outcome(&world.plan(node, step_planner("ha-files")))
         };
         assert!(settings(&world, "node1").contains("| VIP=172.16.0.48\n"));
+
         let rendered = render_outcome(&world.plan_and_apply("node2", step_planner("ha-files")));
         assert!(
             rendered.contains("| VIP=172.16.0.47\n")
@@ -564,6 +585,7 @@ mod tests {
             "{}",
             settings(&world, "node2")
         );
+
         // The standby was unreachable during the previous change, or is new.
         for content in ["VIP=172.16.0.46\n", ""] {
             world.set_file("node2", ha_layout::HA_CONF, content, 0o600);
@@ -574,6 +596,7 @@ mod tests {
                 "{rendered}"
             );
         }
+
         world.add_vip("node1");
         let rendered = settings(&world, "node2");
         assert!(
@@ -606,6 +629,7 @@ mod tests {
             );
             world.plan("node1", step_planner("ha-files"))
         };
+
         assert!(matches!(with(&mut world, 128 - own), StepOutcome::Actions(_)));
         assert!(
             expect_refusal(&with(&mut world, 129 - own))
@@ -626,6 +650,7 @@ mod tests {
             world.facts_mut("node1").ha_agent.holds_votes = holding;
             world.plan("node1", step_planner("ha-files"))
         };
+
         assert!(matches!(planned(IN_SYNC, false, true), StepOutcome::Actions(_)));
         for (proc, holding) in [(IN_SYNC, true), (DISCONNECTED, false), (DISCONNECTED, true)] {
             let outcome = planned(proc, holding, true);
@@ -641,6 +666,7 @@ mod tests {
                 render_outcome(&same)
             );
         }
+
         // A master without previous settings has no old witnesses to conflict with.
         let mut fresh = StepFixture::new();
         fresh.facts_mut("node1").ha_agent.holds_votes = true;
@@ -675,6 +701,7 @@ mod tests {
             world.set_proc_drbd(node, IN_SYNC);
             assert_eq!(witness_settings(&mut world, node), (old.clone(), String::new()));
         }
+
         world.cluster.ha.witnesses = ["node3", "node6", "node7"].map(str::to_owned).to_vec();
         let first = apply_step(&mut world, "node1", "ha-files");
         assert!(
@@ -684,6 +711,7 @@ mod tests {
             "{first}"
         );
         assert_eq!(witness_settings(&mut world, "node1"), (new.clone(), old.clone()));
+
         // The old set stays while the peer uses it, has not restarted its agent yet, or is
         // unreachable.
         let assert_old_set_kept = |world: &mut StepFixture| {
@@ -692,14 +720,17 @@ mod tests {
             assert_eq!(witness_settings(world, "node1"), (new.clone(), old.clone()));
         };
         assert_old_set_kept(&mut world);
+
         apply_step(&mut world, "node2", "ha-files");
         assert_eq!(witness_settings(&mut world, "node2"), (new.clone(), old.clone()));
         world.facts_mut("node2").pending.insert(ha_layout::HA_RESTART_MARKER.to_owned());
         assert_old_set_kept(&mut world);
+
         world.facts_mut("node2").pending.clear();
         // It also stays while this master may need the votes.
         world.set_proc_drbd("node1", DISCONNECTED);
         assert_old_set_kept(&mut world);
+
         world.set_proc_drbd("node1", IN_SYNC);
         for node in MASTERS {
             assert!(
@@ -709,6 +740,7 @@ mod tests {
             assert_eq!(witness_settings(&mut world, node), (new.clone(), String::new()));
             assert!(!apply_step(&mut world, node, "ha-files").contains("old witnesses"));
         }
+
         // A second change before the first has finished adds another old set. Changing back is a
         // change like any other.
         world.cluster.ha.witnesses.clear();
@@ -719,6 +751,7 @@ mod tests {
             witness_settings(&mut world, "node1"),
             ("172.16.0.43".to_owned(), "none; 172.16.0.11 172.16.0.12 172.16.0.43".to_owned())
         );
+
         world.cluster.ha.witnesses = ["node7", "node6", "node3"].map(str::to_owned).to_vec();
         apply_step(&mut world, "node1", "ha-files");
         assert_eq!(witness_settings(&mut world, "node1").1, "none; 172.16.0.43");
@@ -737,6 +770,7 @@ mod tests {
         world.plan_and_apply("node5", step_planner("witness"));
         install_agent_on_both(&mut world, IN_SYNC);
         world.set_file("node5", LEAVING_FILE, "left node\n", 0o644);
+
         let witness =
             |world: &StepFixture| render_outcome(&world.plan("node5", step_planner("witness")));
         for node in ["node1", "node2", "node1", "node2"] {
@@ -747,14 +781,17 @@ mod tests {
             );
             world.plan_and_apply(node, step_planner("ha-files"));
         }
+
         assert_eq!(
             witness_settings(&mut world, "node1"),
             ("172.16.0.43 172.16.0.44".to_owned(), String::new())
         );
+
         world.set_proc_drbd("node2", DISCONNECTED);
         assert!(witness(&world).contains("still need its vote"));
         world.set_proc_drbd("node2", IN_SYNC);
         assert!(witness(&world).contains("delete the vote service"), "{}", witness(&world));
+
         // The run was interrupted after the secret was deleted.
         world.facts_mut("node5").files.insert(ha_layout::WITNESS_CONF, FileFact::Missing);
         assert!(witness(&world).contains("delete the vote service"));
@@ -777,25 +814,30 @@ mod tests {
             world.plan_and_apply(node, step_planner("witness"));
             world.facts_mut(node).witness.vote = StoredVote::Other;
         }
+
         install_agent_on_both(&mut world, DISCONNECTED);
         world.facts_mut("node1").ha_agent.holds_votes = true;
         for (node, last) in WITNESSES.into_iter().zip(53..) {
             world.node_mut(node).address = std::net::Ipv4Addr::new(10, 1, 0, last);
         }
+
         let forgets = |world: &StepFixture| {
             render_outcome(&world.plan("node3", step_planner("witness")))
                 .contains("delete the vote left from")
         };
         assert!(!forgets(&world), "node1 asks it at its earlier address");
+
         let ours = world.plan("node1", step_planner("ha-files"));
         // The run was interrupted after the witnesses were updated.
         world.plan_and_apply("node3", step_planner("witness"));
         assert!(!forgets(&world), "node1 holds the votes");
+
         world.apply_writes("node1", &ours);
         assert_eq!(
             witness_settings(&mut world, "node1"),
             ("10.1.0.53 10.1.0.54 10.1.0.55".to_owned(), String::new())
         );
+
         world.cluster.ha.witnesses = ["node4", "node5", "node6"].map(str::to_owned).to_vec();
         assert!(
             matches!(world.plan("node2", step_planner("ha-files")), StepOutcome::Refused(_)),
@@ -812,11 +854,13 @@ mod tests {
         world.cluster.keepalived.unicast = false;
         world.cluster.keepalived.advert_interval = 0.5;
         world.install_package("node2", "keepalived", "1.3.5-16.el7");
+
         let other = render_outcome(&world.plan("node2", step_planner("keepalived-config")));
         assert!(
             !other.contains("auth") && !other.contains("unicast") && !other.contains("track_file"),
             "{other}"
         );
+
         let special: Vec<&str> = other
             .lines()
             .filter(|line| !first.lines().any(|l| l == *line))
@@ -846,15 +890,18 @@ mod tests {
                 "{}",
                 render_outcome(&planned(&world))
             );
+
             world.options.adopting = true;
             assert!(
                 matches!(planned(&world), StepOutcome::Actions(_)),
                 "an adoption ends it in its own way"
             );
+
             world.options.adopting = false;
             world.set_unit("node1", ha_layout::KEEPALIVED_UNIT, "inactive", "enabled");
             assert!(matches!(planned(&world), StepOutcome::Actions(_)), "it holds nothing");
         }
+
         world.set_unit("node1", ha_layout::KEEPALIVED_UNIT, "active", "enabled");
         world.set_file("node1", ha_layout::HA_CONF, "NODE=node1\n", 0o600);
         assert!(
@@ -888,10 +935,12 @@ mod tests {
         let planned = |world: &StepFixture| world.plan("node1", step_planner("keepalived-config"));
         world.facts_mut("node1").network.addresses[0].prefix = 25;
         assert!(matches!(planned(&world), StepOutcome::Actions(_)));
+
         world.cluster.vip.address = [172, 16, 0, 200].into();
         let expected = "the virtual IP 172.16.0.200 is not in the network of vec0 on node1, \
                         172.16.0.0/25: it would be unreachable";
         assert_eq!(expect_refusal(&planned(&world)).found, expected);
+
         world.facts_mut("node1").network.addresses.push(InterfaceAddress {
             interface: "vec1".into(),
             address: [172, 16, 0, 199].into(),
@@ -902,6 +951,7 @@ mod tests {
                 .fix
                 .ends_with("if it belongs on vec1, set vip.interface")
         );
+
         world.cluster.vip.interface = Some("vec1".into());
         assert!(matches!(planned(&world), StepOutcome::Actions(_)));
         world.cluster.vip.interface = None;
@@ -920,6 +970,7 @@ mod tests {
                 "the cluster serves at {serving}"
             );
         }
+
         // As some clouds have it.
         let mut world = StepFixture::new();
         world.facts_mut("node1").network.addresses[0].prefix = 32;
@@ -963,6 +1014,7 @@ mod tests {
             action_titles(&standby),
             [boot, begin, "wait until the active master serves", healthy, "start keepalived"]
         );
+
         let units = [
             "drbd@mfs.target",
             "drbd-lvchange@mfs.service",
@@ -988,6 +1040,7 @@ mod tests {
             )
             .to_vec()
         };
+
         let dir = tempfile::tempdir().unwrap();
         let passes = |argv: &[String], health: &str, reason: &str| {
             std::fs::write(dir.path().join("health"), health).unwrap();
@@ -1001,6 +1054,7 @@ mod tests {
             );
             out.status.success()
         };
+
         let receives = "the disk is Inconsistent\n";
         let fault = "fault: no\n";
         for (argv, set_up) in [
@@ -1039,12 +1093,14 @@ mod tests {
             world.plan("node1", step_planner("keepalived-reload")),
             StepOutcome::Unchanged(_)
         ));
+
         world.pending_markers.insert(ha_layout::KEEPALIVED_RELOAD_MARKER.to_owned());
         assert_eq!(
             planned_actions(&world.plan("node1", step_planner("keepalived-reload")))[0]
                 .cleared_markers,
             [ha_layout::KEEPALIVED_RELOAD_MARKER]
         );
+
         let text = render_outcome(&world.plan("node1", step_planner("ha-units")));
         assert!(text.contains("mfs-ha reload-keepalived") && !text.contains("restart"), "{text}");
         world.cluster.keepalived.advert_interval = 40.0;
@@ -1052,6 +1108,7 @@ mod tests {
             render_outcome(&world.plan("node1", step_planner("ha-units")))
                 .contains("run (224 s): /usr/local/sbin/mfs-ha reload-keepalived")
         );
+
         world.pending_markers.clear();
         let mount_point =
             std::mem::replace(&mut world.cluster.mount_point, "/data/other".to_owned());
@@ -1059,6 +1116,7 @@ mod tests {
             render_outcome(&world.plan("node1", step_planner("ha-files")))
                 .contains("systemctl daemon-reload")
         );
+
         world.cluster.mount_point = mount_point;
         world.pending_markers.insert(ha_layout::HA_RESTART_MARKER.to_owned());
         let outcome = world.plan("node1", step_planner("ha-units"));
@@ -1071,6 +1129,7 @@ mod tests {
             planned_actions(&outcome).last().unwrap().cleared_markers,
             [ha_layout::HA_RESTART_MARKER]
         );
+
         world.pending_markers.insert(ha_layout::KEEPALIVED_RELOAD_MARKER.to_owned());
         world.set_unit("node1", ha_layout::KEEPALIVED_UNIT, "inactive", "enabled");
         assert!(
@@ -1099,6 +1158,7 @@ mod tests {
             world.plan("node1", step_planner("master-serving")),
             StepOutcome::Unchanged(_)
         ));
+
         world.pending_markers.insert(ha_layout::MASTER_RELOAD_MARKER.to_owned());
         let reload = |world: &StepFixture| {
             render_outcome(&world.plan("node1", step_planner("master-serving")))
@@ -1107,10 +1167,12 @@ mod tests {
             reload(&world).contains("mfs-ha reload-master")
                 && !reload(&world).contains("mfsexports.cfg")
         );
+
         world.install_package("node1", "moosefs-master", "3.0.97-1.rhsystemd");
         assert!(
             reload(&world).contains("/etc/mfs/mfsexports.cfg /usr/local/sbin/mfs-ha reload-master")
         );
+
         world.pending_markers.insert(ha_layout::MASTER_RESTART_MARKER.to_owned());
         let outcome = world.plan("node1", step_planner("master-serving"));
         assert_eq!(planned_actions(&outcome).len(), 1, "a restart reads everything");
@@ -1133,6 +1195,7 @@ mod tests {
         };
         let restarting = dir.path().join("restarting");
         let mark = here(guard.argv.last().unwrap());
+
         // The restart finishes while the guard waits for it.
         let script = format!(
             "sleep() {{ rm '{}' '{mark}'; }}\n{}",
@@ -1146,10 +1209,12 @@ mod tests {
                 .unwrap()
                 .success()
         };
+
         std::fs::write(&mark, "").unwrap();
         assert!(restarts());
         std::fs::write(&restarting, "1 one that was killed\n").unwrap();
         assert!(restarts());
+
         std::fs::write(&restarting, "99999999999 restart of mfsmaster\n").unwrap();
         assert!(!restarts());
     }
@@ -1181,12 +1246,14 @@ mod tests {
             1,
             "the takeover starts it"
         );
+
         world.add_process("node1", "mfsmaster");
         world.set_unit("node1", ha_layout::MASTER_UNIT, "inactive", "disabled");
         let outcome = world.plan("node1", step_planner("master-serving"));
         let [_, restart] = planned_actions(&outcome) else {
             panic!("{}", render_outcome(&outcome))
         };
+
         assert!(
             restart.is_guarded() && render_outcome(&outcome).contains("mfs-ha restart-master"),
             "{}",
@@ -1210,6 +1277,7 @@ mod tests {
             world.add_process(node, "keepalived");
             world.set_unit(node, ha_layout::KEEPALIVED_UNIT, "inactive", "enabled");
         }
+
         world.set_proc_drbd("node1", IN_SYNC);
         world.add_process("node1", "mfsmaster");
         let outcome = world.plan("node1", step_planner("ha-units"));
@@ -1218,11 +1286,13 @@ mod tests {
                 && expect_refusal(&outcome).fix.contains("mfsctl switchover"),
             "{outcome:?}"
         );
+
         let outcome = world.plan("node2", step_planner("ha-units"));
         assert_in_order(
             &action_titles(&outcome),
             &["stop keepalived (process 77)", "start keepalived"],
         );
+
         world.facts_mut("node2").units.0.get_mut(ha_layout::KEEPALIVED_UNIT).unwrap().load =
             "masked".into();
         assert!(
@@ -1262,16 +1332,19 @@ mod tests {
         };
         world.facts_mut("node3").witness.vote = StoredVote::Other;
         assert!(!forgets(&world), "no master has settings");
+
         let witnesses =
             std::mem::replace(&mut world.cluster.ha.witnesses, vec!["node4".to_owned()]);
         install_agent_on_both(&mut world, IN_SYNC);
         world.cluster.ha.witnesses = witnesses;
         assert!(forgets(&world));
+
         world.facts_mut("node2").pending.insert(ha_layout::HA_RESTART_MARKER.to_owned());
         assert!(!forgets(&world), "what runs on node2 may still ask it");
         world.facts_mut("node2").pending.clear();
         let node2_facts = world.state.insert("node2".into(), Err("no route".into())).unwrap();
         assert!(!forgets(&world), "node2 may ask it");
+
         world.state.insert("node2".into(), node2_facts);
         world.plan_and_apply("node1", step_planner("ha-files"));
         assert!(!forgets(&world), "node1 asks it");
@@ -1302,6 +1375,7 @@ mod tests {
                 );
             }
         };
+
         world.cluster.ha.witness_secret = Secret::new("second-secret");
         for node in WITNESSES {
             assert!(
@@ -1315,10 +1389,12 @@ mod tests {
             );
             assert_all_accepted(&world);
         }
+
         assert!(
             apply_step(&mut world, "node1", "ha-files").contains("WITNESS_SECRET=second-secret")
         );
         assert_all_accepted(&world);
+
         // The secret changes again before the first change has finished.
         world.cluster.ha.witness_secret = Secret::new("third-secret");
         for node in WITNESSES {
@@ -1328,6 +1404,7 @@ mod tests {
             );
             assert_all_accepted(&world);
         }
+
         MASTERS.iter().for_each(|node| drop(apply_step(&mut world, node, "ha-files")));
         assert_all_accepted(&world);
         world.facts_mut("node2").pending.insert(ha_layout::HA_RESTART_MARKER.to_owned());
@@ -1335,9 +1412,11 @@ mod tests {
             !apply_step(&mut world, "node3", "witness").contains("write"),
             "what runs on node2 does not know the new one"
         );
+
         world.facts_mut("node2").pending.clear();
         assert!(!apply_step(&mut world, "node3", "witness").contains("EARLIER_SECRETS"));
         assert_all_accepted(&world);
+
         // An unreachable witness is updated later, but too many of them would leave the masters
         // without a majority.
         world.cluster.ha.witness_secret = Secret::new("fourth-secret");
@@ -1356,6 +1435,7 @@ mod tests {
             apply_step(&mut world, node, "witness");
             world.set_unit(node, ha_layout::WITNESS_SOCKET, "active", "enabled");
         }
+
         // Another program has the port there.
         world.set_unit("node5", ha_layout::WITNESS_SOCKET, "failed", "enabled");
         world.cluster.ha.witness_port = 7800;
@@ -1369,20 +1449,24 @@ mod tests {
                 "{text}"
             );
         }
+
         world.facts_mut("node4").pending.insert(ha_layout::WITNESS_RESTART_MARKER.to_owned());
         assert!(
             !apply_step(&mut world, "node1", "ha-files").contains("write"),
             "the socket there is still the old one"
         );
+
         world.facts_mut("node4").pending.clear();
         assert!(apply_step(&mut world, "node1", "ha-files").contains("WITNESS_PORT=7800"));
         assert!(
             !apply_step(&mut world, "node3", "witness").contains("write"),
             "node2 asks at the old one"
         );
+
         apply_step(&mut world, "node2", "ha-files");
         let text = apply_step(&mut world, "node3", "witness");
         assert!(text.contains(":7800\n") && !text.contains(":7799"), "{text}");
+
         // Witnesses that are not part of the run may listen only on the old port.
         world.cluster.ha.witness_port = 7801;
         WITNESSES.iter().for_each(|node| drop(world.state.remove(*node)));
@@ -1444,6 +1528,7 @@ mod tests {
             render_outcome(&world.plan("node1", step_planner("keepalived-config")))
                 + &render_outcome(&world.plan("node1", step_planner("ha-files")))
         };
+
         let first = "1.2.13-8.el7";
         let second = "1.3.5-16.el7";
         // mfsmaster's unit always has this setting.
@@ -1453,6 +1538,7 @@ mod tests {
             old.contains("advert_int 1\n") && old.contains("/32 dev vec0") && mixed(&old) == 2,
             "{old}"
         );
+
         // 1.2.13 uses VRRP 2 regardless of its configuration, and 1.3.5 uses only the configured
         // version.
         for (own, peer, version, interval) in [
@@ -1467,11 +1553,13 @@ mod tests {
                 "{own} beside {peer}: {text}"
             );
         }
+
         assert_eq!(mixed(&written("7", second, second)), 1);
         assert!(
             written("7", second, second).contains("Nice=-20\n"),
             "SELinux refuses vrrp_priority"
         );
+
         for (own, peer) in [("2.2.4-6.el9", "2.2.8-3.el9"), ("2.2.8-3.el9", "2.2.4-6.el9")] {
             let text = written("9", own, peer);
             assert!(
@@ -1479,6 +1567,7 @@ mod tests {
                 "{own} beside {peer}: {text}"
             );
         }
+
         let new = written("9", "2.2.8-3.el9", "2.2.8-3.el9");
         assert!(
             !new.contains("track_file")
@@ -1507,6 +1596,7 @@ mod tests {
             render_outcome(&world.plan("node1", step_planner("keepalived-config")))
                 .contains(" version 2\n")
         );
+
         world.state.insert("node2".into(), Err("no route".into()));
         assert!(matches!(
             world.plan("node1", step_planner("keepalived-config")),
@@ -1526,6 +1616,7 @@ mod tests {
         let one = config_of("node1", |_| {});
         let two = config_of("node2", |_| {});
         assert!(one != two && !keepalived::are_keepalived_configs_incompatible(&one, &two));
+
         let changes: [KeepalivedChange; 4] = [
             |k| k.router_id += 1,
             |k| k.unicast = !k.unicast,
@@ -1538,6 +1629,7 @@ mod tests {
                 "change {at}"
             );
         }
+
         let slow = config_of("node1", |k| {
             k.password = None;
             k.advert_interval = 1.0;

@@ -130,6 +130,7 @@ fn plan_on_side(
             "run `mfsctl split-brain resolve --keep NODE`",
         );
     };
+
     let is_kept_node = *kept_node == view.node.name;
     match view.facts.drbd.resource(view.cluster) {
         _ if is_kept_node != on_kept_side => StepOutcome::Unchanged(format!(
@@ -228,6 +229,7 @@ fn plan_discard_changes(view: &StepView) -> StepOutcome {
             ("image of its volume", node_program::node_program_call(["saved-image"]), IMAGE_TIMEOUT)
         }
     };
+
     let guard_description =
         format!("not connected, not Primary, and a complete {backup_description} is saved");
     let require_backup = |action: HostAction| {
@@ -243,6 +245,7 @@ fn plan_discard_changes(view: &StepView) -> StepOutcome {
             )),
         ]);
     }
+
     // DRBD never connects volumes without a common history. A volume with no history at all gets a
     // full copy of the other.
     StepOutcome::Actions(vec![
@@ -297,6 +300,7 @@ fn plan_wait_for_resync(view: &StepView) -> StepOutcome {
         interval,
         timeout,
     );
+
     StepOutcome::Actions(vec![
         wait_connected,
         wait_until_in_sync(view.cluster, "synchronise").require(
@@ -368,6 +372,7 @@ fn plan_wait_for_service(view: &StepView) -> StepOutcome {
             .as_ref()
             .is_some_and(|h| ![HOLD_REASON, TWO_MASTERS_HOLD_REASON].contains(&h.reason.as_str()))
     };
+
     let is_paused_otherwise = view.state.values().flatten().any(has_unrelated_hold);
     if !keepalived_runs || is_paused_otherwise {
         return StepOutcome::Unchanged(
@@ -427,6 +432,7 @@ mod tests {
             "{kept:?}"
         );
         assert!(kept.contains(&"connect with its data".to_owned()));
+
         let other = all_action_titles(&plan_all_steps(None, SPLIT, "node2", |_| ()));
         assert_in_order(
             &other,
@@ -454,15 +460,18 @@ mod tests {
                 !kept.iter().any(|t| t.contains("new DRBD metadata") || t.contains("down")),
                 "{kept:?}"
             );
+
             let plan = plan_all_steps(foreign, SPLIT, "node2", |_| ());
             let other = all_action_titles(&plan);
             assert_in_order(&other, &[save, "take the resource down", "new DRBD metadata"]);
             assert!(!other.iter().any(|t| t.contains("discard its own changes")));
+
             let actions = planned_actions(outcome_of_step(&plan, "split-brain-discard"));
             assert!(
                 actions[1].title.contains("new DRBD metadata")
                     && actions.iter().take(2).all(|a| a.is_guarded())
             );
+
             let first = actions[0].guards.first().unwrap();
             assert!(
                 first.argv.iter().any(|word| word.ends_with(verify))
@@ -506,6 +515,7 @@ mod tests {
             })
         });
         assert_eq!(all_action_titles(&clean), Vec::<String>::new());
+
         let left = plan_all_steps(None, IN_SYNC, "node2", |f| {
             f.ha_agent.hold = Some(TimedSuspension {
                 seconds_left: 3000,

@@ -189,9 +189,11 @@ pub fn forced_failover_actions(
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
+
     // Before version 2, keepalived checks whether a fault has ended only once per election period,
     // and only then starts an election.
     let election_timeout = (2 * election_seconds(cluster)).max(40);
+
     // The last attempt of a promotion may begin just before its timeout.
     let promotion_limit =
         (cluster.ha.promote_wait + Duration::from_secs(30)).min(MAX_PROMOTION_WAIT);
@@ -219,6 +221,7 @@ pub fn forced_failover_actions(
         ),
         wait_until_elected(Duration::from_secs(election_timeout)),
     ];
+
     match force_level {
         // The promotion itself claims the votes.
         ForceLevel::Claim if !accept_older_data => {}
@@ -233,17 +236,20 @@ pub fn forced_failover_actions(
             ha_command(&["seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"]),
         )),
     }
+
     if accept_older_data {
         actions.push(HostAction::run(
             "mark this side's older data as up to date",
             ha_command(&["force-primary", "I-ACCEPT-THE-LOSS"]),
         ));
     }
+
     actions.push(HostAction::run(
         "resume automatic failover to promote this node",
         ha_command(&["unhold"]),
     ));
     actions.push(wait_until_node_serves(cluster, ""));
+
     // A node that is already Primary continues.
     let decline =
         HostAction::run("do not take over", ha_command(&["decline", "forced takeover undone"]));
@@ -364,6 +370,7 @@ mod tests {
             [world.plan("node1", plan_yield), world.plan("node2", plan_wait_until_elected), forced]
                 .map(|outcome| render_outcome(&outcome))
         };
+
         for (interval, yields, planned, pause, alone) in
             [(0.5, 30, 15, 390, 40), (6.0, 56, 28, 406, 56), (40.0, 328, 164, 678, 328)]
         {

@@ -132,6 +132,7 @@ fn plan_backup(view: &StepView) -> StepOutcome {
     if adoption_stage(view.facts) == role.0 {
         return StepOutcome::Unchanged("the original files are saved".to_owned());
     }
+
     // Back up only what the preparation writes, because others may change the remaining files
     // before an undo.
     let managed_files = ha_layout::high_availability_files(view.cluster, view.node);
@@ -146,6 +147,7 @@ fn plan_backup(view: &StepView) -> StepOutcome {
         moosefs_layout::METALOGGER_CFG,
         moosefs_layout::METALOGGER_DROP_IN,
     ];
+
     let arguments: Vec<&str> = [
         "keep",
         role.1,
@@ -162,11 +164,13 @@ fn plan_backup(view: &StepView) -> StepOutcome {
     // script exists.
     .chain([ha_layout::HA_PROGRAM])
     .collect();
+
     let keep =
         adopt_script_action("save the current files under /var/lib/mfsctl/adopted", &arguments);
     if role.0 == AdoptionStage::BegunStandby {
         return StepOutcome::Actions(vec![keep]);
     }
+
     // The next start must find the metadata that are in use, not an old copy.
     let data = master::data_path_if_mount_point(view.cluster, view.state)
         .map_or_else(|| view.cluster.data_path(), str::to_owned);
@@ -208,12 +212,14 @@ fn plan_prepare_volume(view: &StepView) -> StepOutcome {
             &["empty", mount_point],
         ));
     }
+
     if view.facts.files.get(mount_point) == Some(&FileFact::Missing) {
         actions.push(HostAction::run(
             format!("create directory {mount_point}"),
             ["install", "-d", "-m", "0755", mount_point],
         ));
     }
+
     let resource = &view.cluster.drbd.resource;
     if view.facts.files.content(&ha_layout::drbd_resource_file(view.cluster)).is_none() {
         actions.push(adopt_script_action(
@@ -221,6 +227,7 @@ fn plan_prepare_volume(view: &StepView) -> StepOutcome {
             &["single", resource],
         ));
     }
+
     StepOutcome::from_actions(
         actions,
         format!("{mount_point} and the resource {resource} need no changes"),
@@ -250,6 +257,7 @@ fn plan_master_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             &content,
         );
     }
+
     // Run it through a shell: since Enterprise Linux 8, SELinux does not let systemd execute
     // programs in /var/lib.
     let unit = format!(
@@ -262,6 +270,7 @@ fn plan_master_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         view.cluster.mount_point,
         ha_layout::HA_SCRIPT
     );
+
     actions.push(write_unsurveyed_file(MOVE_METADATA_SCRIPT_PATH, "0700", MOVE_METADATA_SCRIPT));
     actions.push(write_unsurveyed_file(DROP_IN_PATH, "0644", &unit));
     actions.push(
@@ -291,6 +300,7 @@ fn plan_undo(view: &StepView) -> StepOutcome {
     let data = if moved { cluster.data_path() } else { cluster.mount_point.clone() };
     let vip = cluster.vip.address.to_string();
     let mut arguments = vec!["undo", &cluster.drbd.resource, &cluster.mount_point, &data];
+
     // The active master keeps serving. Passing the virtual IP makes the script verify that.
     arguments.extend(view.is_active().then_some(vip.as_str()));
     StepOutcome::Actions(vec![adopt_script_action(
@@ -312,6 +322,7 @@ fn plan_fast_reconnect(view: &StepView) -> StepOutcome {
             "the chunkserver retries every second, or has no configuration".to_owned(),
         );
     }
+
     // All chunkservers reload at the same time, so the reload must not disconnect them from the
     // master.
     let older = view
@@ -326,6 +337,7 @@ fn plan_fast_reconnect(view: &StepView) -> StepOutcome {
             "the chunkserver keeps its settings until after the switchover: {reason}"
         ));
     }
+
     StepOutcome::Actions(vec![adopt_script_action(
         "make mfschunkserver retry an offline master every second",
         &["retry", moosefs_layout::CHUNKSERVER_CFG],
@@ -400,11 +412,13 @@ fn mount_adoption_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
         .filter(|(at, _, target)| is_in_inventory(target) && is_moosefs(*at));
     let old_line_numbers: Vec<usize> = foreign.map(|(at, ..)| at).collect();
     let name = fstab::FstabBlock::ClientMounts.name();
+
     if old_line_numbers.is_empty()
         && (entries.is_empty() || text.lines().any(|line| line == managed_block::begin_line(name)))
     {
         return Ok(Vec::new());
     }
+
     let remaining: String = text
         .split_inclusive('\n')
         .enumerate()
@@ -413,12 +427,14 @@ fn mount_adoption_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
         .collect();
     let arguments: Vec<&str> =
         std::iter::once("boot").chain(entries.iter().map(|entry| entry.target.as_str())).collect();
+
     // This comes first, so that the next run repeats it if this one is interrupted here.
     let mut actions = vec![adopt_script_action(
         "make /etc/rc.local use /etc/fstab for these mounts, if it mounts them",
         &arguments,
     )];
     actions.extend(client::options_file_actions(view)?);
+
     let edited = fstab::FstabBlock::ClientMounts.replace_in(&remaining, &entries)?;
     actions.extend(managed_block::ensure_edited_file(
         view,
@@ -432,6 +448,7 @@ fn mount_adoption_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
             write.markers.retain(|mark| !mark.ends_with(":remount"));
         }
     }
+
     actions.extend(fstab::reload_systemd_if_changed(view, true));
     Ok(actions)
 }
@@ -454,6 +471,7 @@ mod tests {
             world.set_file(node, ha_layout::KEEPALIVED_CONF, "vrrp_instance mfs { }\n", 0o644);
             world.set_unit(node, ha_layout::KEEPALIVED_UNIT, "active", "");
         }
+
         world.add_vip("node1");
         world.add_process("node1", "mfsmaster");
         world.add_mount("node1", "/dev/drbd0", "/data/drbd", "xfs");
@@ -523,12 +541,14 @@ mod tests {
             &stage_titles(&world, "node1", &["copies"]),
             &["/etc/hosts", "/etc/mfs/mfsmetalogger.cfg"],
         );
+
         world.set_file("node6", FSTAB, "UUID=1 / ext4 defaults 0 1\n", 0o644);
         let all = stage_titles(&world, "node6", &["mounts"]);
         assert!(
             all.first().is_some_and(|title| title.contains("/etc/hosts")) && all.len() > 1,
             "{all:#?}"
         );
+
         world.set_file("node2", "/etc/hosts", "172.16.0.40 mfsmaster\n", 0o644);
         assert!(
             plan_stages(&world, "node2", &["copies"]).first_refusal().is_some(),
@@ -547,6 +567,7 @@ mod tests {
             world.set_file(node, moosefs_layout::CHUNKSERVER_CFG, text, 0o640);
             assert_eq!(stage_titles(&world, node, &["retry"]).len(), expected, "{text}");
         }
+
         world.install_package("node3", "moosefs-chunkserver", "3.0.97-1.rhsystemd");
         world.facts_mut("node4").moosefs.chunkserver_binary_replaced = true;
         for node in ["node3", "node4"] {
@@ -563,6 +584,7 @@ mod tests {
         // An old copy in the inventory's data directory is irrelevant: mfsmaster.cfg determines the
         // working directory.
         world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd\n", 0o640);
+
         let serving = render_outcome(&world.plan("node1", plan_master_config));
         assert!(serving.contains("write /etc/mfs/mfsmaster.cfg.adopted"), "{serving}");
         assert!(!serving.contains("write /etc/mfs/mfsmaster.cfg\n"), "{serving}");
@@ -572,12 +594,14 @@ mod tests {
             standby.contains("write /etc/mfs/mfsmaster.cfg\n") && standby.contains(DROP_IN_PATH),
             "{standby}"
         );
+
         let moves = |action: &HostAction| {
             let order = "ExecStartPre=/bin/sh /var/lib/mfsctl/adopted/move /data/drbd \
                          /data/drbd/mfs /data/drbd\n";
             matches!(&action.kind, ActionKind::Run(run) if String::from_utf8_lossy(&run.stdin).contains(order))
         };
         assert!(planned_actions(&outcome).iter().any(moves), "{standby}");
+
         // Any other location can be described in the inventory.
         world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd/meta\n", 0o640);
         assert!(matches!(world.plan("node2", plan_master_config), StepOutcome::Refused(_)));
@@ -620,6 +644,7 @@ mod tests {
         let line = "mfsmount /mnt/mfs fuse mfsmaster=mfsmaster,mfspassword=export-password,_netdev \
                     0 0\n";
         world.set_file("node6", FSTAB, &format!("UUID=1 / ext4 defaults 0 1\n{line}"), 0o644);
+
         let text = render_outcome(&world.apply_and_assert_converged("node6", plan_adopt_mounts));
         assert!(
             !text.contains(line.trim())
@@ -627,6 +652,7 @@ mod tests {
                 && !text.contains(":remount"),
             "{text}"
         );
+
         world.add_mount("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
         let client = step_planner("client-mounts");
         assert!(

@@ -161,6 +161,7 @@ fn plan_start_without_dead_disks(view: &StepView) -> Result<StepOutcome, StepRef
     {
         return Ok(StepOutcome::Unchanged("no disk stops a chunkserver".to_owned()));
     }
+
     let is_dead = |line: &str| dead.iter().any(|path| parse_hdd_line_path(line) == Some(path));
     let lines = view.facts.files.content(HDD_CFG).unwrap_or_default().lines();
     let text =
@@ -215,11 +216,13 @@ mod tests {
             action_titles(&world.plan("node2", plan_boot_units)),
             ["keep moosefs-master from starting at boot", "start keepalived.service at boot"]
         );
+
         for (path, mode) in
             [("/etc/mfs/mfsmaster.cfg", 0o644), ("/etc/mfs-ha.conf", 0o600), ("/etc/hosts", 0o644)]
         {
             world.set_file("node2", path, "", mode);
         }
+
         assert_eq!(
             action_titles(&world.plan("node2", plan_protect_secrets)),
             ["protect /etc/mfs/mfsmaster.cfg, so that only its owner and group can read it"]
@@ -230,11 +233,13 @@ mod tests {
         );
         assert_eq!(protect_file_command("/etc/mfs-ha.conf"), "chmod o-rwx /etc/mfs-ha.conf");
         assert_eq!(protect_file_command("/etc/mfs/a;b.cfg"), "chmod o-rwx '/etc/mfs/a;b.cfg'");
+
         world.facts_mut("node2").leftovers.insert("/etc/mfs/.mfsctl.aB3xYz".into());
         assert_eq!(
             action_titles(&world.plan("node2", plan_remove_leftovers)),
             ["remove /etc/mfs/.mfsctl.aB3xYz, left by an interrupted run"]
         );
+
         world.facts_mut("node2").units.0.get_mut(MASTER_UNIT).unwrap().needs_reload = true;
         assert_eq!(
             action_titles(&world.plan("node2", plan_daemon_reload)),
@@ -252,12 +257,14 @@ mod tests {
         world.add_mount("node3", "/dev/sdx", "/mnt/ab", "xfs");
         world.set_file("node3", HDD_CFG, "# disks\n*/mnt/a 1TiB\n/mnt/ab\n", 0o640);
         world.install_package("node3", "moosefs-chunkserver", "3.0.97-1");
+
         // A stopped chunkserver was stopped deliberately.
         world.set_unit("node3", CHUNKSERVER_UNIT, "inactive", "enabled");
         assert!(matches!(
             world.plan("node3", plan_start_without_dead_disks),
             StepOutcome::Unchanged(_)
         ));
+
         world.set_unit("node3", CHUNKSERVER_UNIT, "failed", "enabled");
         let outcome = world.plan("node3", plan_start_without_dead_disks);
         assert!(
@@ -266,6 +273,7 @@ mod tests {
             render_outcome(&outcome)
         );
         assert_eq!(action_titles(&outcome).last(), Some(&"start the chunkserver without /mnt/a"));
+
         // A newer version starts without the disk.
         world.install_package("node3", "moosefs-chunkserver", "3.0.117-1");
         assert!(matches!(

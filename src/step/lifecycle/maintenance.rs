@@ -30,6 +30,7 @@ fn plan_maintenance_timer(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         ManagedFile::new(maintenance_layout::TIMER_UNIT_FILE, TIMER),
     ];
     let mut actions = Vec::new();
+
     // The node program is installed first, because the script calls it.
     let installed_version = view.facts.node_program.timer_version.as_deref();
     if installed_version != Some(node_program::VERSION) {
@@ -43,12 +44,14 @@ fn plan_maintenance_timer(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             ]),
         ));
     }
+
     actions.extend(file::ensure_files(view, files)?);
     actions.extend(daemon::daemon_reload_if_needed(
         view,
         &[maintenance_layout::TIMER_UNIT, maintenance_layout::SERVICE_UNIT],
         &actions,
     ));
+
     let timer = view.facts.units.get(maintenance_layout::TIMER_UNIT);
     if !timer.is_enabled()
         || !timer.is_active()
@@ -85,6 +88,7 @@ mod tests {
                 maintenance_layout::PROGRAM
             ]
         );
+
         world.facts_mut("node1").node_program.timer_version =
             Some(node_program::VERSION.to_owned());
         assert!(

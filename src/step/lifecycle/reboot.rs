@@ -46,6 +46,7 @@ pub fn request_reboot(cluster: &Cluster, node: &Node) -> HostAction {
     )
     .with_timeout(Duration::from_secs(30))
     .require("the --before command of an earlier run has ended", is_unlocked);
+
     if !node.has_role(NodeRole::Master) {
         return action;
     }

@@ -99,6 +99,7 @@ fn plan_stop_master(view: &StepView) -> StepOutcome {
     if !facts.moosefs.is_running("mfsmaster") && !is_drbd_resource_up(view) {
         return StepOutcome::Unchanged("this master cannot serve: DRBD is not running".to_owned());
     }
+
     let keeps_data = !should_delete_data(view);
     if let (Some(reason), true) = (
         facts.ha_agent.saved_metadata.as_deref().and_then(|s| s.strip_prefix("torn ")),
@@ -109,6 +110,7 @@ fn plan_stop_master(view: &StepView) -> StepOutcome {
             "run `mfsctl start`: it recovers the metadata from the changelogs; then run this again",
         );
     }
+
     if facts.files.content(ha_layout::HA_SCRIPT).is_some()
         && facts.files.content(ha_layout::HA_CONF).is_some()
     {
@@ -127,6 +129,7 @@ fn plan_stop_master(view: &StepView) -> StepOutcome {
         }
         return outcome;
     }
+
     if facts.moosefs.is_running("mfsmaster") {
         return StepOutcome::refused(
             format!(
@@ -202,6 +205,7 @@ fn plan_stop_replication(view: &StepView) -> StepOutcome {
             daemon::script_command(DRBD_DOWN_SCRIPT, &[name]),
         ));
     }
+
     let units = [
         ha_layout::drbd_target_unit(cluster),
         ha_layout::drbd_instance_unit(cluster),
@@ -214,6 +218,7 @@ fn plan_stop_replication(view: &StepView) -> StepOutcome {
             daemon::disable_and_stop_command(&used),
         ));
     }
+
     // The old-style unit manages every DRBD resource of the machine, so it is disabled but not
     // stopped.
     if facts.units.get(ha_layout::DRBD_UNIT).is_enabled() {
@@ -244,6 +249,7 @@ pub fn nodes_of_other_clusters(cluster: &Cluster, state: &ClusterState) -> Vec<(
                 .to_owned(),
         )
     };
+
     let of_node = |node: &Node| {
         let facts = facts_of(state, &node.name)?;
         let other = files
@@ -309,6 +315,7 @@ pub fn find_data_locations(cluster: &Cluster, state: &ClusterState) -> Vec<Clust
                 _ => {}
             }
         }
+
         for location in files::backup_directories(facts) {
             let adopted = location == ha_layout::ADOPTED_DIR;
             add(
@@ -353,6 +360,7 @@ mod tests {
             }) else {
                 continue;
             };
+
             let groups: Vec<&[String]> = run.argv[4..].split(|word| word == "--").collect();
             assert_eq!(groups.len(), 4);
             let facts = world.facts_mut(node);
@@ -384,6 +392,7 @@ mod tests {
             cluster.repositories.elrepo_mirror = Some(mirror.clone());
             cluster.repositories.moosefs = MooseFsSource::Mirror(mirror);
         }
+
         cluster.tenants.push(Tenant {
             name: "t".into(),
             folder: "/t".into(),
@@ -391,6 +400,7 @@ mod tests {
             ..Tenant::default()
         });
         cluster.notify.to.push("a@example.com".into());
+
         let smtp = SmtpAccount {
             host: "mail".into(),
             port: 25,
@@ -401,6 +411,7 @@ mod tests {
         };
         cluster.notify.smtp.push(smtp);
         cluster.notify.ca = Some(Secret::new("-----BEGIN CERTIFICATE-----"));
+
         let mut world = StepFixture::for_cluster(cluster);
         for node in world.cluster.nodes.clone() {
             let facts = world.facts_mut(&node.name);
@@ -439,6 +450,7 @@ mod tests {
                 {
                     world.plan_and_apply(name, definition.plan);
                 }
+
                 let changed = |world: &StepFixture| -> Vec<String> {
                     let facts = world.state[name].as_ref().unwrap();
                     facts
@@ -448,6 +460,7 @@ mod tests {
                         .map(|(path, _)| path.clone())
                         .collect()
                 };
+
                 assert!(!changed(&world).is_empty(), "{name}: nothing was written");
                 written.extend(changed(&world));
                 for definition in STEPS {
@@ -460,6 +473,7 @@ mod tests {
                     );
                     apply_removal(&mut world, name, &outcome);
                 }
+
                 assert_eq!(
                     changed(&world),
                     Vec::<String>::new(),
@@ -471,6 +485,7 @@ mod tests {
                 ));
             }
         }
+
         // Every kind of file is among them.
         for path in [
             ha_layout::HA_SCRIPT,
@@ -532,16 +547,19 @@ mod tests {
         world.set_file("node1", "/etc/drbd.conf", "# Written by mfsctl.\n", 0o644);
         let outcome = world.plan("node1", files::plan_remove_files);
         assert_eq!(action_argv(&planned_actions(&outcome)[0])[4..6], ["/etc/drbd.conf", "--"]);
+
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name).display().to_string();
         let put = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         for name in ["packaged", "older", "ours"] {
             put(name, "# Written by mfsctl.\n");
         }
+
         put("packaged.packaged", "the package's");
         put("older.mfsctl-previous", "somebody's");
         put("ours.mfsctl-previous", "# Written by mfsctl, once.\n");
         put("hosts.mfsctl-previous", "127.0.0.1 localhost\n");
+
         let root = dir.path().join("root");
         let programs =
             ["usr/local/lib/mfsctl", "dev/shm/mfsctl-program-0", "var/tmp/mfsctl-program-0"]
@@ -549,10 +567,12 @@ mod tests {
         for program in &programs {
             std::fs::create_dir_all(program).unwrap();
         }
+
         let state = root.join("var/lib");
         for made in ["mfsctl/pending", "mfsctl/lab/nodes", "mfs-ha/split-brain", "mfs-ha/told"] {
             std::fs::create_dir_all(state.join(made)).unwrap();
         }
+
         let script = relocate_paths(files::REMOVE_FILES_SCRIPT, &root);
         let arguments = [
             path("packaged"),
@@ -564,12 +584,14 @@ mod tests {
             "--".into(),
             "--".into(),
         ];
+
         assert!(run_locally(&daemon::script_command(&script, &arguments)).status.success());
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).ok();
         assert_eq!(
             (read("packaged").as_deref(), read("older").as_deref(), read("ours")),
             (Some("the package's"), Some("somebody's"), None)
         );
+
         let left = |dir: &Path| -> BTreeSet<String> {
             std::fs::read_dir(dir)
                 .unwrap()
@@ -600,6 +622,7 @@ mod tests {
         {
             world.set_file("node1", path, key, 0o644);
         }
+
         world.facts_mut("node1").packages.rpm_keys =
             vec!["f4a80eb5-53a7ff4b".into(), "edb065bf-6553f100".into()];
         let outcome = world.plan("node1", files::plan_remove_files);
@@ -644,6 +667,7 @@ mod tests {
             &[("TYPE", "xfs"), ("LABEL", &filesystem::chunk_disk_label("node3", "/mnt/mfs1"))],
         );
         world.add_mount("node3", "/dev/ubdb", "/mnt/mfs1", "xfs");
+
         let found = find_data_locations(&world.cluster, &world.state);
         let found: Vec<String> =
             found.iter().map(|d| format!("{} {} {}", d.node, d.kind, d.location)).collect();
@@ -651,6 +675,7 @@ mod tests {
             found,
             ["node1 metadata /dev/vgdrbr/mfs", "node3 chunks /dev/ubdb (for /mnt/mfs1)"]
         );
+
         for delete_data in [false, true] {
             world.options.removal = Some(ClusterRemovalOptions { delete_data });
             let master = world.plan("node1", erase::plan_remove_metadata_volume);
@@ -660,11 +685,13 @@ mod tests {
             assert_eq!(all.contains("wipefs") || all.contains("lvremove"), delete_data, "{all}");
             assert!(action_titles(&server).contains(&"unmount /mnt/mfs1"));
         }
+
         let planned = render_outcome(&world.plan("node1", erase::plan_remove_metadata_volume))
             + &render_outcome(&world.plan("node3", erase::plan_remove_chunk_disks));
         insta::assert_snapshot!(
             planned.replace(&erase::DELETE_VOLUME.replace('\'', r"'\''"), "<the script>")
         );
+
         // The group is kept if it holds an unrelated volume.
         let other = LogicalVolume {
             name: "own".into(),
@@ -677,6 +704,7 @@ mod tests {
             action_titles(&world.plan("node1", erase::plan_remove_metadata_volume)),
             ["DELETE volume vgdrbr/mfs with everything on it"]
         );
+
         world.facts_mut("node1").blocks.lvs.remove(0);
         assert!(matches!(
             world.plan("node1", erase::plan_remove_metadata_volume),
@@ -702,12 +730,14 @@ mod tests {
             );
             out.status.success()
         };
+
         assert!(deleted("echo drbd") && deleted("return 2"));
         assert!(!deleted("echo xfs"));
         assert!(
             deleted("echo xfs; }; is_nine() { :"),
             "a blkid that does not know DRBD 9 sees what is replicated"
         );
+
         // The disk of a virtual machine has a partition table, and no type.
         assert!(!deleted("case $* in *PTTYPE*) echo dos ;; esac"));
         assert!(!deleted("echo ambivalent >&2; return 8"));
@@ -728,6 +758,7 @@ mod tests {
             )
             .unwrap();
             std::os::unix::fs::symlink(&part, class.join("sdz1")).unwrap();
+
             let gone = format!(
                 "lvs() {{ return 5; }}; vgs() {{ return 5; }}; pvs() {{ return 5; }}; blkid() {{ \
                  {blkid}; }}; blockdev() {{ :; }}"
@@ -742,6 +773,7 @@ mod tests {
             ));
             (out.status.success(), String::from_utf8(out.stdout).unwrap())
         };
+
         assert_eq!(wiped("mfsctl", "return 2"), (true, "-q -a /dev/sdz\n".to_owned()));
         assert_eq!(wiped("primary", "return 2"), (true, String::new()));
         assert_eq!(
@@ -760,6 +792,7 @@ mod tests {
         for name in [".metaid", ".lock"] {
             std::fs::write(dir.path().join(name), "12345678").unwrap();
         }
+
         let deletes = || {
             run_locally(&daemon::script_command(
                 erase::DELETE_CHUNKS,
@@ -769,6 +802,7 @@ mod tests {
             .success()
         };
         assert!(deletes());
+
         let left: Vec<_> =
             std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
         assert_eq!(left, ["photos"]);
@@ -784,6 +818,7 @@ mod tests {
             matches!(world.plan("node1", plan_stop_master), StepOutcome::Refused(_)),
             "mfsctl did not start it"
         );
+
         world.set_file("node1", ha_layout::HA_SCRIPT, "", 0o755);
         world.set_file("node1", ha_layout::HA_CONF, "", 0o600);
         for (active, demotes) in [("active", false), ("inactive", true)] {
@@ -807,6 +842,7 @@ mod tests {
             runtime_rules: zone.clone(),
             permanent_rules: zone,
         };
+
         let outcome = world.plan("node1", step_planner("removal-firewall"));
         let commands: Vec<String> =
             planned_actions(&outcome).iter().map(|action| action_argv(action).join(" ")).collect();
@@ -815,6 +851,7 @@ mod tests {
             commands,
             [format!("firewall-cmd {ports}"), format!("firewall-cmd --permanent {ports}")]
         );
+
         let now =
             ["9420/tcp ALLOW Anywhere", "9421/tcp ALLOW 10.0.0.0/8", "Anywhere ALLOW 172.16.0.42"]
                 .map(str::to_owned)
@@ -824,6 +861,7 @@ mod tests {
             runtime_rules: now,
             permanent_rules: Vec::new(),
         };
+
         let outcome = world.plan("node1", step_planner("removal-firewall"));
         assert_eq!(
             planned_actions(&outcome)
@@ -832,6 +870,7 @@ mod tests {
                 .collect::<Vec<_>>(),
             ["ufw delete allow 9420/tcp"]
         );
+
         world.cluster.firewall = false;
         assert!(
             matches!(
@@ -840,6 +879,7 @@ mod tests {
             ),
             "then somebody else opened it"
         );
+
         world.cluster.firewall = true;
         let now = vec!["ip saddr 172.16.0.0/24 accept".to_owned()];
         world.facts_mut("node1").firewall = FirewallFacts {
@@ -860,6 +900,7 @@ mod tests {
             world.plan("node1", step_planner("removal-units")),
             StepOutcome::Unchanged(_)
         ));
+
         for (name, active, enabled) in [
             (ha_layout::KEEPALIVED_UNIT, "active", "enabled"),
             (ha_layout::HA_UNIT, "inactive", "enabled"),
@@ -868,6 +909,7 @@ mod tests {
         ] {
             world.set_unit("node1", name, active, enabled);
         }
+
         assert_eq!(
             action_titles(&world.plan("node1", step_planner("removal-units"))),
             ["stop and disable keepalived.service, mfs-ha.service"]

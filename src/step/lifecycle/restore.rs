@@ -551,6 +551,7 @@ mod tests {
                 "delete moosefs-metalogger",
             ],
         );
+
         let action = plan
             .host("node1")
             .unwrap()
@@ -559,6 +560,7 @@ mod tests {
             .unwrap()
             .clone();
         assert_eq!(action.guards.first().map(|g| g.on_failure), Some(GuardFailurePolicy::Stop));
+
         // Only the target touches the volume.
         let other: Vec<&str> =
             plan.host("node2").unwrap().actions().map(|a| a.title.as_str()).collect();
@@ -583,6 +585,7 @@ mod tests {
         assert!(
             plan.host("node1").unwrap().first_refusal().unwrap().2.found.contains("new switch")
         );
+
         let own = |f: &mut HostFacts| {
             f.ha_agent.hold = Some(TimedSuspension {
                 seconds_left: 100,
@@ -593,6 +596,7 @@ mod tests {
         assert!(
             plan_restore(own, &restore_options()).host("node1").unwrap().first_refusal().is_none()
         );
+
         let plan = plan_restore(|_| (), &RunOptions::default());
         assert!(plan.hosts.iter().all(|h| h.first_refusal().is_some() && h.actions().count() == 0));
     }
@@ -620,12 +624,14 @@ mod tests {
             });
             actions.map(|a| a.title).collect::<Vec<String>>()
         };
+
         let bare = titles("# MASTER_HOST = mfsmaster\n\n");
         assert!(
             bare[0].contains(moosefs_layout::METALOGGER_CFG)
                 && bare[1].starts_with("delete moosefs-metalogger"),
             "{bare:?}"
         );
+
         // Any other settings are left alone until the next provisioning run.
         assert!(titles("MASTER_HOST = elsewhere\n")[0].starts_with("delete moosefs-metalogger"));
     }

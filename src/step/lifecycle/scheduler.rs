@@ -43,6 +43,7 @@ fn plan_jobs(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             "this node has no scheduled jobs",
         ));
     }
+
     let mut actions = Vec::from_iter(ensure_program(view)?);
     actions.extend(file::ensure_files(view, render_files(view)?)?);
     let needs_restart = view.pending_markers.contains(layout::RESTART_MARKER)
@@ -55,6 +56,7 @@ fn plan_jobs(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         // Enabling also makes systemd reload its unit files.
         actions.push(HostAction::run("start the scheduled jobs at boot", systemctl("enable")));
     }
+
     if needs_restart || !units.iter().all(|unit| unit.is_active()) {
         actions.push(
             HostAction::run("start the scheduled jobs", systemctl("restart"))
@@ -78,6 +80,7 @@ fn ensure_program(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
             node_program::VERSION,
         ]
     };
+
     Ok(node_program::ensure_node_program(view)?.map(|install| {
         if view.node.has_role(NodeRole::Master) {
             HostAction::run("check the version of the node program", ["true"]).require(
@@ -97,6 +100,7 @@ fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     for secret in config.after_backup_secret.iter().chain(&config.export_password) {
         config_file = config_file.with_secret(&Secret::new(json!(secret).to_string()));
     }
+
     let socket = template::render_template(
         layout::SOCKET_UNIT,
         SOCKET_TEMPLATE,
@@ -145,6 +149,7 @@ fn build_config(view: &StepView) -> JobsConfig {
         is_metalogger: node.has_role(NodeRole::Metalogger),
         is_chunkserver: node.has_role(NodeRole::Chunkserver),
     });
+
     let mut jobs = cluster.scheduled_jobs();
     jobs.retain(|job| match job.fixed_node() {
         Some(node) => {
@@ -153,6 +158,7 @@ fn build_config(view: &StepView) -> JobsConfig {
         }
         None => is_master,
     });
+
     let makes_snapshots =
         is_master && cluster.jobs.as_ref().is_some_and(|jobs| !jobs.snapshots.is_empty());
     let export = find_snapshot_export(&cluster.exports, [view.node.address, cluster.vip.address])
@@ -208,6 +214,7 @@ fn removal_actions(view: &StepView) -> Vec<HostAction> {
     if !layout::FILES.iter().any(|path| file::path_exists(view.facts, path)) {
         return Vec::new();
     }
+
     // The previous version of the configuration may contain a secret. The configuration goes last,
     // so that an interrupted run is repeated.
     let files = layout::FILES
@@ -288,6 +295,7 @@ mod tests {
             action_titles(&world.plan("node3", plan_jobs))[0]
                 .starts_with("stop the scheduled jobs")
         );
+
         world.plan_and_apply("node1", plan_jobs);
         assert!(!involves_node(world.facts_mut("node1"), "node3"));
         world.state.remove("node3");

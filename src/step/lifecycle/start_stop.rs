@@ -121,6 +121,7 @@ fn plan_stop_daemon(view: &StepView, daemon: MooseFsDaemon) -> StepOutcome {
     if !view.facts.units.get(&unit).is_active() && !view.facts.moosefs.is_running(process) {
         return StepOutcome::Unchanged(format!("{name} does not run"));
     }
+
     let marker = daemon.restart_marker();
     let is_restart = view.options.stop.as_ref().is_some_and(|s| s.is_restart);
     let path = format!("{PENDING_DIR}/{marker}");
@@ -131,10 +132,12 @@ fn plan_stop_daemon(view: &StepView, daemon: MooseFsDaemon) -> StepOutcome {
         script_command(STOP_UNIT, &arguments),
     )
     .with_timeout(daemon::START_STOP_TIMEOUT);
+
     // A later `restart` must not start a daemon that was stopped on purpose.
     if !is_restart && view.pending_markers.contains(&marker) {
         action = action.clears_marker(marker);
     }
+
     StepOutcome::Actions(
         daemon::stop_stray_daemon_action(view, &unit).into_iter().chain([action]).collect(),
     )
@@ -147,6 +150,7 @@ pub(in crate::step) fn plan_stay_down(view: &StepView) -> StepOutcome {
     if let Some((_, reason)) = view.facts.ha_agent.planned_stop.as_ref().filter(|_| !serves) {
         return StepOutcome::Unchanged(format!("stopped on purpose: {reason}"));
     }
+
     let stop_options = view.options.stop.clone().unwrap_or_default();
     let version = if serves { stop_options.metadata_version } else { 0 }.to_string();
     let argv =
@@ -187,6 +191,7 @@ fn plan_come_back(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             [ha_layout::HA_SCRIPT, "come-back"],
         ));
     }
+
     if !stopped_units.is_empty() {
         let argv = ["systemctl", "start"].into_iter().chain(stopped_units.iter().copied());
         actions.push(HostAction::run(format!("start {}", stopped_units.join(", ")), argv));
@@ -230,12 +235,14 @@ fn plan_wait_for_master(view: &StepView) -> StepOutcome {
             format!("{} serves", node.name),
         );
     }
+
     if !is_waiting_master(view) {
         return StepOutcome::Unchanged(format!(
             "{} waits for the master",
             view.active_master().name
         ));
     }
+
     let masters = view
         .cluster
         .nodes_with_role(NodeRole::Master)
@@ -254,6 +261,7 @@ fn plan_wait_for_master(view: &StepView) -> StepOutcome {
             "run `mfsctl provision`: it configures the new addresses, and starts everything",
         );
     }
+
     if view.master_facts().all(|facts| facts.ha_agent.is_disk_rolled_back)
         && let Err(refusal) = rollback::refuse_if_rolled_back(&view.node.name, view.facts)
     {
@@ -273,15 +281,18 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
             view.active_master().name
         ));
     }
+
     let port = moosefs_layout::port_for_chunkservers(view.cluster);
     let peers = find_serving_master(view)
         .and_then(|n| facts_of(view.state, &n.name))
         .and_then(|f| f.moosefs.peers.get(&port));
+
     // An unreachable chunkserver was excluded by the operator, or has already stopped the run.
     let servers = chunkserver::expected_chunkservers(view);
     if chunkserver::are_all_connected(view, peers, &servers) {
         return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
     }
+
     let vip = view.cluster.vip.address.to_string();
     let port = master_client_port(view.cluster).to_string();
     let seconds = CHUNKSERVER_JOIN_TIMEOUT.as_secs().to_string();
@@ -404,17 +415,20 @@ mod tests {
             operator: "ann@desk".into(),
             ..RunOptions::default()
         };
+
         let outcome = world.plan("node1", plan_stay_down);
         assert_eq!(
             action_argv(&planned_actions(&outcome)[0])[1..],
             ["stay-down", "4711", "new rack", "ann@desk"]
         );
         assert_eq!(action_argv(&planned_actions(&world.plan("node2", plan_stay_down))[0])[2], "0");
+
         world.facts_mut("node2").ha_agent.planned_stop = Some((1, "new rack".into()));
         assert_eq!(
             world.plan("node2", plan_stay_down),
             StepOutcome::Unchanged("stopped on purpose: new rack".into())
         );
+
         // The flag was set, but the run was interrupted before the master was down.
         world.facts_mut("node1").ha_agent.planned_stop = Some((1, "new rack".into()));
         assert_eq!(action_titles(&world.plan("node1", plan_stay_down)).len(), 2);
@@ -448,6 +462,7 @@ mod tests {
             world.facts_mut(node).ha_agent.release =
                 Some((ReleaseVersion::new(served.0, served.1, served.2), since));
         }
+
         let mut planned = |installed: &str| {
             world.install_package("node1", "moosefs-master", installed);
             let refused = world.plan("node1", plan_come_back);
@@ -457,6 +472,7 @@ mod tests {
             assert!(matches!(accepted, StepOutcome::Actions(_)));
             refused
         };
+
         assert!(matches!(planned("3.0.118-1"), StepOutcome::Actions(_)));
         let StepOutcome::Refused(refusal) = planned("4.59.2-1") else { panic!("it would start") };
         assert!(
@@ -477,6 +493,7 @@ mod tests {
             action_titles(&world.plan("node1", plan_wait_for_master)),
             ["wait until a master serves at 172.16.0.47"]
         );
+
         let outcome = world.plan("node1", plan_wait_for_chunkservers);
         assert_eq!(
             action_titles(&outcome),
@@ -486,6 +503,7 @@ mod tests {
             action_argv(&planned_actions(&outcome)[0])[3..6],
             ["172.16.0.47", "9421", "300"]
         );
+
         world.add_vip("node2");
         world.add_process("node2", "mfsmaster");
         assert_eq!(
@@ -497,11 +515,13 @@ mod tests {
             world.plan("node1", plan_wait_for_master),
             StepOutcome::Unchanged("node2 waits for the master".into())
         );
+
         world.add_listener("node2", 9421);
         assert_eq!(
             world.plan("node1", plan_wait_for_master),
             StepOutcome::Unchanged("node2 serves".into())
         );
+
         let all = world.cluster.nodes_with_role(NodeRole::Chunkserver).map(|n| n.address).collect();
         world.facts_mut("node2").moosefs.peers.insert(9420, all);
         assert!(matches!(

@@ -145,10 +145,12 @@ fn package_install_actions(
     if pinned_packages.is_empty() {
         return Ok(actions);
     }
+
     // There is a separate official repository for each version line.
     if view.cluster.repositories.moosefs == MooseFsSource::Official {
         actions.extend(repository::repository_actions(view)?);
     }
+
     // Each package is pinned to its full version, so the version line has no further effect.
     let arguments: Vec<&str> =
         download_flag.into_iter().chain(pinned_packages.iter().map(String::as_str)).collect();
@@ -176,6 +178,7 @@ fn plan_install_packages(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let target = require_upgrade_target(view)?;
     let family = package_family(view)?;
     let mut actions = package_install_actions(view, None)?;
+
     // Packages install new unit files but do not make systemd reload them.
     if !actions.is_empty() && view.facts.system.init == InitSystem::Systemd {
         actions
@@ -255,6 +258,7 @@ fn plan_stop_old_daemon(
             timeout.as_secs().to_string(),
             format!("{dir}/.{program}.lock"),
         ];
+
         let disks = view.node.disks.iter().filter(|_| is_chunkserver);
         arguments.extend(disks.map(|disk| format!("{}/.lock", disk.path.trim_end_matches('/'))));
         vec![
@@ -291,6 +295,7 @@ fn plan_start_new_daemon(
                     script_command(ENABLE_CHUNK_TESTS_SCRIPT, &[moosefs_layout::CHUNKSERVER_CFG]),
                 )
             });
+
         new_copy
             .into_iter()
             .chain(enable_chunk_tests)
@@ -318,6 +323,7 @@ fn plan_remount(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             Some(&format!("{PENDING_DIR}/{marker}")),
         )
     };
+
     let lost = mounts_lost_in_upgrade(view.node, view.facts);
     let others = view
         .node
@@ -442,6 +448,7 @@ mod tests {
                 .position(|t| *t == format!("{word} moosefs-master=4.59.2-1"));
             assert!(repository.is_some() && repository < package, "{outcome:?}");
         }
+
         let download = world.plan("node1", step_planner("upgrade-master-download"));
         let words = action_argv(planned_actions(&download).last().unwrap());
         assert_eq!(
@@ -490,11 +497,13 @@ mod tests {
             ),
             "a person may have unmounted them"
         );
+
         world.facts_mut("node6").pending.insert(upgrade_marker("/mnt/second"));
         assert_eq!(
             action_titles(&world.plan("node6", step_planner("upgrade-client-remount"))),
             ["mount /mnt/second again"]
         );
+
         world
             .options
             .upgrade

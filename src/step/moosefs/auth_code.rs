@@ -63,10 +63,12 @@ pub fn master_auth_code<'a>(view: &StepView<'a>) -> Result<Option<&'a str>, Step
     else {
         return Ok(Some(expected));
     };
+
     let current = configured_auth_code(current, moosefs_layout::MASTER_CFG);
     if current == Some(expected) {
         return Ok(Some(expected));
     }
+
     let mut any_lacks_code = false;
     let mut unsurveyed = Vec::new();
     for node in view.cluster.nodes_with_role(NodeRole::Chunkserver) {
@@ -79,6 +81,7 @@ pub fn master_auth_code<'a>(view: &StepView<'a>) -> Result<Option<&'a str>, Step
             None => {}
         }
     }
+
     let is_unsurveyed = |node: &&Node| facts_of(view.state, &node.name).is_none();
     unsurveyed.extend(
         view.cluster.masters().into_iter().filter(is_unsurveyed).map(|node| node.name.as_str()),
@@ -190,6 +193,7 @@ mod tests {
             "{open}"
         );
         assert!(waits(&world, "node3"), "the standby would refuse it");
+
         apply_named_step(&mut world, "node2", "master-config");
         world.facts_mut("node1").pending.insert(MASTER_RELOAD_MARKER.to_owned());
         assert!(waits(&world, "node3"), "the master has not read it");
@@ -203,12 +207,14 @@ mod tests {
                 ),
                 "it would connect with all others at once"
             );
+
             let changed = apply_named_step(&mut world, node, "chunkserver-auth");
             assert!(
                 changed.contains("| AUTH_CODE = new-code")
                     && changed.contains("marks [\"moosefs-chunkserver:reload\"]"),
                 "{changed}"
             );
+
             let connects = changed.contains("reconnect the chunkserver")
                 && changed.contains("clears [\"moosefs-chunkserver:reload\"]");
             assert!(connects, "{changed}");
@@ -217,11 +223,13 @@ mod tests {
                 StepOutcome::Unchanged(_)
             ));
         }
+
         world.facts_mut("node5").pending.insert(UNREAD_CONFIG_MARKERS[0].to_owned());
         assert!(
             apply_named_step(&mut world, "node1", "master-config").contains("no AUTH_CODE until"),
             "one has not read it"
         );
+
         world.facts_mut("node5").pending.clear();
         for node in ["node1", "node2"] {
             apply_named_step(&mut world, node, "master-config");
@@ -230,6 +238,7 @@ mod tests {
                 Some("new-code")
             );
         }
+
         assert!(matches!(
             plan_named_step(&world, "node3", "chunkserver-config"),
             StepOutcome::Unchanged(_)
@@ -245,6 +254,7 @@ mod tests {
             if !connected {
                 world.facts_mut("node1").moosefs.peers.clear();
             }
+
             world.state.insert(node.to_owned(), Err("no route".to_owned()));
             let outcome = plan_named_step(&world, "node1", "master-config");
             assert_eq!(
@@ -253,6 +263,7 @@ mod tests {
                 "{node}: {}",
                 render_outcome(&outcome)
             );
+
             // With an unchanged code, the unreachable node is no reason to refuse.
             world.cluster.moosefs.auth = Secret::new("auth-code");
             assert!(!matches!(
@@ -283,6 +294,7 @@ mod tests {
                 .contains("after its other changes"),
             "its owner differs"
         );
+
         world.facts_mut("node1").moosefs.peers.clear();
         assert!(
             render_outcome(&plan_named_step(&world, "node3", "chunkserver-config"))

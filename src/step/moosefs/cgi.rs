@@ -73,10 +73,12 @@ fn web_monitor_actions(
     if !actions.is_empty() {
         pending.extend(markers);
     }
+
     let programs = view.facts.moosefs.cgi_modes.iter().filter(|(_, mode)| *mode & 0o555 != 0o555);
     actions.extend(programs.map(|(program, _)| {
         HostAction::run(format!("make {program} executable"), ["chmod", "0755", program])
     }));
+
     let view_with_markers = StepView { pending_markers: &pending, ..*view };
     // The package of moosefs-cgiserv is gone, but the daemon still holds the port: rpm stops
     // nothing, and `policy-rc.d` keeps apt from stopping it.
@@ -88,6 +90,7 @@ fn web_monitor_actions(
             ["systemctl", "stop", moosefs_layout::CGI_UNIT],
         ));
     }
+
     actions.extend(daemon::ensure_running_actions(&view_with_markers, unit));
     if daemon::starts_unit(&actions)
         || !view.facts.network.listeners.iter().any(|l| l.port == moosefs.cgi_port)
@@ -117,6 +120,7 @@ mod tests {
         insta::assert_snapshot!(render_outcome(&StepOutcome::Actions(vec![
             planned_actions(&outcome)[0].clone()
         ])));
+
         let rest =
             ["enable and start moosefs-cgiserv", "wait until moosefs-cgiserv listens on port 9425"];
         assert_eq!(action_titles(&outcome)[1..], rest);
@@ -130,6 +134,7 @@ mod tests {
             action_titles(&world.plan("node2", plan_web_monitor)),
             ["wait until moosefs-cgiserv listens on port 9425"]
         );
+
         world.add_listener("node2", 9425);
         assert!(matches!(world.plan("node2", plan_web_monitor), StepOutcome::Unchanged(_)));
         world
@@ -141,6 +146,7 @@ mod tests {
             action_titles(&world.plan("node2", plan_web_monitor)),
             ["make /usr/share/moosefs-cgi/mfs.cgi executable"]
         );
+
         world.facts_mut("node2").moosefs.cgi_modes.clear();
         world.cluster.moosefs.cgi_port = 9500;
         let outcome = world.plan("node2", plan_web_monitor);
@@ -156,16 +162,19 @@ mod tests {
         world.cluster.moosefs.version = VersionLine::V4;
         world.resurvey();
         assert!(matches!(world.plan("node1", plan_web_monitor), StepOutcome::Unchanged(_)));
+
         world.install_package("node1", "moosefs-cgiserv", "4.57.5-1");
         assert_eq!(
             action_titles(&world.plan("node1", plan_web_monitor))[1],
             "enable and start moosefs-cgiserv"
         );
+
         world.facts_mut("node1").packages.installed.clear();
         world.install_package("node1", "moosefs-gui", "4.59.2-1");
         let outcome = world.plan("node1", plan_web_monitor);
         assert_eq!(action_titles(&outcome)[0], "write /etc/mfs/mfsgui.cfg");
         assert_eq!(action_titles(&outcome)[1], "enable and start moosefs-gui");
+
         let left =
             UnitFacts { load: "not-found".into(), active: "active".into(), ..UnitFacts::default() };
         world.facts_mut("node1").units.0.insert("moosefs-cgiserv.service".into(), left);

@@ -83,6 +83,7 @@ fn plan_chunk_disks(view: &StepView) -> StepOutcome {
     }
     let drop_guards = dropped_disk_guards(view);
     let mut node = departure::node_after_departures(view);
+
     // A removal only takes the disk's line out of /etc/fstab. It does not check the other disks,
     // because one of them may be dead too and be removed next.
     let is_removal =
@@ -90,6 +91,7 @@ fn plan_chunk_disks(view: &StepView) -> StepOutcome {
     if is_removal {
         node.disks.iter_mut().for_each(|disk| disk.device = None);
     }
+
     let view = &StepView { node: &node, ..*view };
     let paths: Vec<&str> = view.node.disks.iter().map(|d| d.path.as_str()).collect();
     let planned =
@@ -117,11 +119,13 @@ fn dropped_disk_guards(view: &StepView) -> Vec<HostAction> {
             .any(|marker| view.pending_markers.contains(*marker));
     let mut used = Vec::<&str>::new();
     let mut marked = Vec::<&str>::new();
+
     for line in text.lines().map(str::trim_start).filter(|line| !line.starts_with('#')) {
         let paths =
             if master_knows_state && line.starts_with('*') { &mut marked } else { &mut used };
         paths.extend(parse_hdd_line_path(line).filter(|path| !listed(path)));
     }
+
     let node = view.node.name.as_str();
     let master = view.cluster.vip.name.as_str();
     let port = master_client_port(view.cluster).to_string();
@@ -197,6 +201,7 @@ fn check_file_system_not_missing(view: &StepView, path: &str) -> Result<(), Step
     {
         return Ok(());
     }
+
     let name = &view.node.name;
     let current = chunk_mounts::current_mount(view.facts, path);
     let found =
@@ -212,6 +217,7 @@ fn check_file_system_not_missing(view: &StepView, path: &str) -> Result<(), Step
                  mounted"
             ),
         };
+
     Err(StepRefusal {
         found,
         fix: format!(
@@ -234,10 +240,12 @@ fn reload_for_mounted_disks(view: &StepView) -> Option<HostAction> {
     newly_mounted.retain(|path| {
         text.lines().filter_map(parse_hdd_line_path).any(|named| is_same_mount_point(named, path))
     });
+
     let is_running = view.facts.units.get(moosefs_layout::CHUNKSERVER_UNIT).is_active();
     if !is_running || newly_mounted.is_empty() {
         return None;
     }
+
     let title = format!("make the chunkserver use {}", newly_mounted.join(", "));
     // If the reload disconnects the chunkserver from the master, the other copies of its chunks
     // must be available.
@@ -282,6 +290,7 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
         } else {
             format!("run `mount {path}` on the node, then run this command again")
         };
+
         return Err(StepRefusal {
             found: format!(
                 "{path} is not mounted, though {FSTAB} names its file system: its chunks are \
@@ -293,6 +302,7 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
             ),
         });
     }
+
     let Some(directory) = view.facts.moosefs.disks.get(&disk.path) else { return Ok(()) };
     let mounted = view.facts.mounts.mounted_at(&disk.path).is_some();
     if let (Some(device), false, true) = (&disk.device, mounted, directory.used) {
@@ -309,6 +319,7 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
             ),
         });
     }
+
     let is_usable_file_system = disk.device.is_none() || mounted;
     if is_usable_file_system && !directory.used && !directory.foreign.is_empty() {
         return Err(StepRefusal {
@@ -320,6 +331,7 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
             fix: "move them away, or use an empty directory".to_owned(),
         });
     }
+
     // A file system that mfsctl formatted for this directory belongs to the cluster, and is given
     // to the current `mfs` user.
     if is_usable_file_system
@@ -353,12 +365,14 @@ fn check_not_on_temporary_disk(view: &StepView, disk: &ChunkDisk) -> Result<(), 
     else {
         return Ok(());
     };
+
     let lines = fstab::foreign_entries(view.facts.files.content(FSTAB).unwrap_or_default());
     if !lines.iter().any(|(_, source, target)| {
         source.starts_with(AZURE_TEMPORARY_DISK) && is_same_mount_point(target, &mount.target)
     }) {
         return Ok(());
     }
+
     Err(StepRefusal {
         found: format!(
             "{} on {} is on Azure's temporary disk, which is emptied when the machine is stopped",
@@ -384,6 +398,7 @@ fn set_owner_action(view: &StepView, disk: &ChunkDisk) -> Option<HostAction> {
     {
         return None;
     }
+
     let script_text =
         format!("{SET_OWNER_SCRIPT}{}", if needs_lock { CREATE_LOCK_FILE_SCRIPT } else { "" });
     // This takes a while with millions of chunks.
@@ -475,6 +490,7 @@ mod tests {
         let outcome = world.plan("node3", plan_chunk_disks);
         let guard = planned_actions(&outcome)[0].guards.first().unwrap();
         assert_eq!(guard.argv[4..], [PATH, FSTAB]);
+
         let fstab = tempfile::NamedTempFile::new().unwrap();
         let guard_stderr = |path: &str, lines: &str| {
             std::fs::write(fstab.path(), lines).unwrap();
@@ -485,6 +501,7 @@ mod tests {
             assert_eq!(out.status.success(), out.stderr.is_empty());
             String::from_utf8(out.stderr).unwrap()
         };
+
         for line in [
             "LABEL=a /no/disk xfs nofail 0 0\n",
             "/dev/sdb1 /no/disk/ xfs defaults",
@@ -492,6 +509,7 @@ mod tests {
         ] {
             assert!(guard_stderr("/no/disk", line).contains("run `mount /no"), "{line}");
         }
+
         for line in [
             "",
             "/dev/sda1 / ext4 errors=remount-ro 0 1\n/dev/sda2 none swap sw 0 0\n",
@@ -501,11 +519,13 @@ mod tests {
         ] {
             assert_eq!(guard_stderr("/no/disk", line), "", "{line}");
         }
+
         assert_eq!(
             guard_stderr("/proc/disk", "proc /proc proc defaults 0 0\n"),
             "",
             "it is mounted"
         );
+
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link").display().to_string();
         std::os::unix::fs::symlink("/proc", &link).unwrap();
@@ -533,6 +553,7 @@ mod tests {
                 "{line}"
             );
         }
+
         world.set_file("node3", FSTAB, "LABEL=a /mnt/mfs1 xfs nofail 0 0\n", 0o644);
         world.set_file("node3", moosefs_layout::LEAVING_FILE, "left disk /mnt/mfs1\n", 0o644);
         assert!(missed(&world).is_empty(), "it was removed");
@@ -543,12 +564,14 @@ mod tests {
                 .fix
                 .starts_with("run `mount /mnt/mfs1` on the node, then run this command again")
         );
+
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
         assert!(
             expect_refusal(&world.plan("node3", plan_chunk_disks))
                 .fix
                 .starts_with("run `mfsctl stop node3`, then `mount /mnt/mfs1` there")
         );
+
         mount_disk(&mut world);
         assert!(
             missed(&world).is_empty()
@@ -567,6 +590,7 @@ mod tests {
         };
         world.node_mut("node3").disks.push(second);
         world.facts_mut("node3").blocks.scans.clear();
+
         let lines = "UUID=a /mnt/mfs1 ext4 nofail 0 0\nLABEL=b /mnt/mfs2 xfs nofail 0 0\n";
         world.set_file(
             "node3",
@@ -575,17 +599,20 @@ mod tests {
             0o644,
         );
         assert!(refusal_text(&world).contains("there is no block device /dev/ubdb"));
+
         let node = "node3".to_owned();
         let disk = Some("/mnt/mfs2".to_owned());
         let to = Some(departure::DepartureStage::Left);
         world.options.departure =
             Some(departure::DepartureRequest { node, disk, target_stage: to });
+
         let plan_text = render_outcome(&world.plan("node3", plan_chunk_disks));
         assert!(
             plan_text.contains("| UUID=a /mnt/mfs1 ext4 nofail 0 0\n")
                 && !plan_text.contains("/mnt/mfs2"),
             "{plan_text}"
         );
+
         world.options.departure.as_mut().unwrap().target_stage = None;
         assert!(
             refusal_text(&world).contains("there is no block device /dev/ubdb"),
@@ -604,12 +631,14 @@ mod tests {
             1,
             "it is not mounted: the guard of the action tells"
         );
+
         world.add_mount("node3", "/dev/sdb1", "/mnt", "ext4");
         assert_eq!(
             refusal_text(&world),
             "/mnt/mfs1 on node3 is on Azure's temporary disk, which is emptied when the machine is \
              stopped"
         );
+
         set_data_directory(&mut world, "mfs", false, &[]);
         assert!(refusal_text(&world).contains("temporary disk"));
         set_data_directory(&mut world, "mfs", true, &[]);
@@ -617,6 +646,7 @@ mod tests {
             matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)),
             "it is in use"
         );
+
         set_data_directory(&mut world, "mfs", false, &[]);
         mount_disk(&mut world);
         assert!(
@@ -640,6 +670,7 @@ mod tests {
                 .first()
                 .is_some_and(|g| g.argv == ["mountpoint", "-q", PATH])
         );
+
         set_data_directory(&mut world, "mfs", false, &[]);
         assert_eq!(given(&world), None);
         world.facts_mut("node3").mounts.mounted.clear();
@@ -663,6 +694,7 @@ mod tests {
             .unwrap()
         };
         assert_eq!(did("UNKNOWN"), "install\n", "nothing is there yet");
+
         std::fs::write(dir.path().join(".lock"), "").unwrap();
         assert_eq!(did("mfs"), "install\n");
         assert_eq!(did("UNKNOWN"), format!("chown -R mfs:mfs {path}\ninstall\n"));
@@ -680,6 +712,7 @@ mod tests {
             0o640,
         );
         assert_eq!(last(&world), None, "its start reads everything");
+
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
         world.set_file("node3", moosefs_layout::HDD_CFG, "/mnt/mfs9\n", 0o640);
         assert_eq!(last(&world), None, "the reload for its new line reads it");
@@ -690,16 +723,19 @@ mod tests {
             0o640,
         );
         assert_eq!(last(&world).as_deref(), Some("make the chunkserver use /mnt/mfs1"));
+
         let turns = |world: &StepFixture| {
             reload_for_mounted_disks(&world.view("node3")).is_some_and(|a| a.is_serialized())
         };
         world.connect_chunkservers(&["node3"]);
         assert!(!turns(&world));
+
         world.facts_mut("node3").moosefs.chunkserver_binary_replaced = true;
         assert!(turns(&world), "it is restarted");
         world.facts_mut("node3").moosefs.chunkserver_binary_replaced = false;
         world.install_package("node3", "moosefs-chunkserver", "3.0.97-1.rhsystemd");
         assert!(turns(&world), "it leaves the master to read its settings");
+
         mount_disk(&mut world);
         assert_eq!(last(&world), None);
     }
@@ -716,12 +752,14 @@ mod tests {
             &format!("# /mnt/old\n{PATH}/\n*/mnt/emptied\n~{path} 5GiB\n"),
             0o640,
         );
+
         let parts =
             |world: &StepFixture| planned_actions(&world.plan("node3", plan_chunk_disks)).len();
         assert_eq!(parts(&world), 1, "it does not run: no copy there counts, so none may be there");
         world.connect_chunkservers(&["node3"]);
         world.pending_markers.insert(auth_code::UNREAD_CONFIG_MARKERS[0].to_owned());
         assert_eq!(parts(&world), 1, "it has not read the mark");
+
         world.pending_markers.clear();
         let outcome = world.plan("node3", plan_chunk_disks);
         let [action, marked] = planned_actions(&outcome) else { unreachable!("{outcome:?}") };
@@ -731,10 +769,12 @@ mod tests {
             marked.guards.first().unwrap().argv[2..],
             ["emptied", "mfsmaster", "9421", "node3", "/mnt/emptied"]
         );
+
         let guard = action.guards.first().unwrap();
         let allowed = || run_locally(&guard.argv);
         std::fs::create_dir(dir.path().join("0A")).unwrap();
         assert!(allowed().status.success());
+
         std::fs::write(dir.path().join("0A/chunk_000000000000000A_00000001.mfs"), "").unwrap();
         let stderr = String::from_utf8(allowed().stderr).unwrap();
         let programs = tempfile::tempdir().unwrap();
@@ -758,11 +798,13 @@ mod tests {
             refusal_text(&plain),
             "/mnt/mfs1 has files that do not belong to a chunkserver: photos, tax"
         );
+
         set_data_directory(&mut plain, "root", true, &[]);
         assert_eq!(refusal_text(&plain), "/mnt/mfs1 has chunks, but belongs to root, not to mfs");
         let mut device = cluster_with_disk(true);
         set_data_directory(&mut device, "mfs", true, &[]);
         assert!(refusal_text(&device).contains("/dev/ubdb is not mounted there"));
+
         mount_disk(&mut device);
         set_data_directory(&mut device, "UNKNOWN", true, &[]);
         assert!(refusal_text(&device).contains("belongs to UNKNOWN"));
@@ -771,6 +813,7 @@ mod tests {
             "/dev/ubdb",
             &[("TYPE", "xfs"), ("LABEL", &filesystem::chunk_disk_label("node3", PATH))],
         );
+
         let outcome = device.plan("node3", plan_chunk_disks);
         assert!(
             planned_actions(&outcome)

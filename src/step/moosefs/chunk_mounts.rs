@@ -63,6 +63,7 @@ pub fn is_file_system_missing(facts: &HostFacts, path: &str) -> bool {
     if recorded.is_some_and(is_unmounted) {
         return true;
     }
+
     // The record may be older than the mount, and earlier releases kept none. A directory that was
     // in use has a lock file.
     match facts.moosefs.disks.get(path) {
@@ -245,11 +246,13 @@ mod tests {
             chunk_disks_plan_text(&world).starts_with("refused"),
             "it was moved to a file system of its own since"
         );
+
         world.facts_mut("node3").files.insert(CHUNK_MOUNTS, crate::fact::file::FileFact::Missing);
         assert!(
             chunk_disks_plan_text(&world).starts_with("refused"),
             "an earlier release provisioned it"
         );
+
         world.facts_mut("node3").pending.insert("moosefs-chunkserver:reload".into());
         assert!(
             chunk_disks_plan_text(&world).starts_with("- change the owner"),
@@ -264,11 +267,13 @@ mod tests {
         set_directory(&mut world, "root", false);
         let files = &mut world.facts_mut("node3").files;
         files.insert(CHUNK_MOUNTS, crate::fact::file::FileFact::Missing);
+
         let Some(crate::fact::file::FileFact::Regular { content, meta }) =
             files.get(HDD_CFG).cloned()
         else {
             unreachable!()
         };
+
         files.insert(
             HDD_CFG,
             crate::fact::file::FileFact::Regular {

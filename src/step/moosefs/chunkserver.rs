@@ -108,6 +108,7 @@ fn render_chunkserver_cfg(
         ("MASTER_RECONNECTION_DELAY", "1"),
         ("HDD_FSYNC_BEFORE_CLOSE", "1"),
     ];
+
     if let Some(auth_code) = auth_code {
         defaults.insert(4, ("AUTH_CODE", auth_code));
     }
@@ -128,6 +129,7 @@ fn render_chunkserver_cfg(
     {
         defaults.push(("HDD_MIN_TEST_INTERVAL", "0"));
     }
+
     let file = daemon_config::render_daemon_config(
         view,
         MooseFsDaemon::Chunkserver,
@@ -161,6 +163,7 @@ fn plan_rotate_auth_code(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             "the chunkserver gets the new AUTH_CODE after its other changes".to_owned(),
         ));
     }
+
     let write = file::ensure_file(view, render_chunkserver_cfg(view, Some(new_code))?)?;
     let title = "reconnect the chunkserver with the new AUTH_CODE, and wait until its chunks are \
                  available again";
@@ -187,6 +190,7 @@ fn would_connect_from_vip(view: &StepView) -> bool {
     else {
         return false;
     };
+
     let network = |address: Ipv4Addr| address.to_bits() >> (32 - u32::from(vip.prefix));
     let mut others = host_network
         .addresses
@@ -207,6 +211,7 @@ fn render_hdd_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
             fix: "list its data directories under disks".to_owned(),
         });
     }
+
     let disk = |disk: &ChunkDisk| {
         let limit = disk.limit.as_ref().map(|limit| format!(" {limit}")).unwrap_or_default();
         json!({
@@ -239,12 +244,14 @@ fn render_drop_in(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     });
     let mounts: Vec<String> =
         mount_points.filter(|mount| *mount != "/").map(mount_unit_name).collect();
+
     // The units of the upstream packages allow systemd's default of 90 seconds for a stop, and ten
     // minutes since 4.57.8, which the drop-in must not shorten. Only Debian's and Ubuntu's own
     // packages allow more.
     let has_short_stop_timeout =
         matches!(view.facts.system.os.family(), Some(PackageFamily::Yum | PackageFamily::Dnf))
             || view.cluster.repositories.moosefs != MooseFsSource::Distribution;
+
     // Old versions read the fsync setting only at a reload (mfschunkserver/hddspacemgr.c of 3.0.97:
     // `hdd_reload`, not `hdd_init`).
     let needs_reload_for_fsync = !view.facts.has_capability(&capability::SYNC_FROM_START);
@@ -255,10 +262,12 @@ fn render_drop_in(view: &StepView) -> Result<ManagedFile, StepRefusal> {
         "short": has_short_stop_timeout,
         "unsynced": needs_reload_for_fsync,
     });
+
     let content =
         template::render_template("mfs-chunkserver-drop-in.conf.j2", DROP_IN_TEMPLATE, context)?;
     let file = ManagedFile::new(moosefs_layout::CHUNKSERVER_DROP_IN, content)
         .with_marker("moosefs-chunkserver:daemon-reload");
+
     // A chunkserver that is already running needs a reload now in order to sync.
     Ok(if needs_reload_for_fsync { file.with_marker(RELOAD_MARKER) } else { file })
 }
@@ -273,18 +282,22 @@ fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
     if let Some(refusal) = daemon::refusal_if_masked(view, moosefs_layout::CHUNKSERVER_UNIT) {
         return StepOutcome::Refused(refusal);
     }
+
     let port = moosefs_layout::chunkserver_port(view.node);
     let reconnects = view.pending_markers.contains(RECONNECT_MARKER);
     let mut pending = view.pending_markers.clone();
     pending.extend(reconnects.then(|| RELOAD_MARKER.to_owned()));
+
     // A running program that is older than the installed one may delete chunks at a reload.
     if view.facts.moosefs.chunkserver_binary_replaced && pending.contains(RELOAD_MARKER) {
         pending.insert("moosefs-chunkserver:restart".to_owned());
     }
+
     let mut actions = daemon::ensure_running_actions(
         &StepView { pending_markers: &pending, ..*view },
         moosefs_layout::CHUNKSERVER_UNIT,
     );
+
     // If clients use this chunkserver and others are away at the same time, a chunk may have no
     // copy left. After a change of the master's port, the survey does not see its connection.
     let serves_clients = auth_code::is_chunkserver_connected(view, view.node)
@@ -310,6 +323,7 @@ fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
             *action = guard_against_chunk_deletion(view, action.clone());
         }
     }
+
     if daemon::starts_unit(&actions) {
         actions.push(daemon::wait_for_unit_action(moosefs_layout::CHUNKSERVER_UNIT, Some(port)));
     }
@@ -352,6 +366,7 @@ fn rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> 
         } else {
             ""
         };
+
     let arguments = [
         view.cluster.vip.name.clone(),
         master_client_port(view.cluster).to_string(),
@@ -363,6 +378,7 @@ fn rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> 
         moosefs_layout::chunkserver_port(view.node).to_string(),
         condition.to_owned(),
     ];
+
     let files = markers.iter().map(|marker| format!("{PENDING_DIR}/{marker}"));
     let argv = node_program::node_program_call(["chunks", "rejoin"])
         .into_iter()
@@ -400,6 +416,7 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     if are_all_connected(view, peers, &servers) {
         return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
     }
+
     let settings = &view.cluster.moosefs.master;
     let host = settings
         .get("MATOCL_LISTEN_HOST")
@@ -523,6 +540,7 @@ mod tests {
                 "{version}"
             );
         }
+
         world.install_package("node3", "moosefs-chunkserver", "4.57.5-1");
         world.node_mut("node3").chunkserver.insert("HDD_MIN_TEST_INTERVAL".into(), "7d".into());
         assert!(
@@ -587,10 +605,12 @@ mod tests {
             .filter(|n| n.name != "node1")
             .map(|n| n.address)
             .collect();
+
         assert!(
             render_outcome(&world.plan("node1", plan_wait_for_chunkservers))
                 .contains(&format!("node1=172.16.0.41,{vip}"))
         );
+
         world
             .facts_mut("node1")
             .moosefs
@@ -608,10 +628,12 @@ mod tests {
         world.node_mut("node1").roles.insert(NodeRole::Chunkserver);
         world.node_mut("node1").disks.push(disk_without_device("/mnt/mfs1", None, None));
         world.resurvey();
+
         let text = |world: &StepFixture, node: &str| {
             render_outcome(&world.plan(node, plan_chunkserver_config))
         };
         assert!(!text(&world, "node1").contains("BIND_HOST"), "as the kernel does by itself");
+
         world.cluster.vip.prefix = 32;
         assert!(
             text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"),
@@ -619,6 +641,7 @@ mod tests {
             text(&world, "node1")
         );
         assert!(!text(&world, "node3").contains("BIND_HOST"), "it never has the virtual address");
+
         // Clients have a network of their own.
         let address = Ipv4Addr::new(10, 0, 0, 40);
         let interface = Some("vec1".into());
@@ -635,6 +658,7 @@ mod tests {
             "{}",
             text(&world, "node1")
         );
+
         world.facts_mut("node1").network.addresses.push(InterfaceAddress {
             interface: "vec1".into(),
             address: Ipv4Addr::new(10, 0, 0, 41),
@@ -644,6 +668,7 @@ mod tests {
             !text(&world, "node1").contains("BIND_HOST"),
             "it connects from 10.0.0.41 to either master"
         );
+
         world.node_mut("node1").chunkserver.insert("BIND_HOST".into(), "*".into());
         assert!(text(&world, "node1").contains("| BIND_HOST = *\n"), "the operator's word counts");
     }
@@ -667,6 +692,7 @@ mod tests {
             action_titles(&StepFixture::new().plan("node3", plan_chunkserver_running)),
             ["enable and start moosefs-chunkserver", wait]
         );
+
         let mut world = cluster_with_running_chunkserver();
         assert!(matches!(world.plan("node3", plan_chunkserver_running), StepOutcome::Unchanged(_)));
         world.pending_markers.insert(RELOAD_MARKER.into());
@@ -674,11 +700,13 @@ mod tests {
             action_titles(&world.plan("node3", plan_chunkserver_running)),
             ["reload moosefs-chunkserver"]
         );
+
         world.pending_markers.insert("moosefs-chunkserver:restart".into());
         assert_eq!(
             action_titles(&world.plan("node3", plan_chunkserver_running)),
             ["restart moosefs-chunkserver", wait]
         );
+
         world.pending_markers.clear();
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "disabled");
         assert_eq!(
@@ -731,12 +759,14 @@ mod tests {
                 && start.cleared_markers.iter().any(|mark| mark == RECONNECT_MARKER),
             "{start:?}"
         );
+
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
         assert_eq!(
             first_running_action(&world).title,
             "reload moosefs-chunkserver",
             "no master serves"
         );
+
         world.add_process("node1", "mfsmaster");
         // The chunkserver is connected to the master's previous port.
         let action = first_running_action(&world);
@@ -746,6 +776,7 @@ mod tests {
             "{action:?}"
         );
         assert_eq!(action.cleared_markers, [RELOAD_MARKER, RECONNECT_MARKER]);
+
         let marks = [RELOAD_MARKER, RECONNECT_MARKER].map(|mark| format!("{PENDING_DIR}/{mark}"));
         assert_eq!(
             action_argv(&action)[8..],
@@ -785,6 +816,7 @@ mod tests {
             matches!(world.plan("node3", plan_chunkserver_running), StepOutcome::Unchanged(_)),
             "nothing is to be read"
         );
+
         world.pending_markers.insert(RELOAD_MARKER.into());
         assert_eq!(first_running_action(&world).title, "restart moosefs-chunkserver");
         world.connect_chunkservers(&["node3"]);
@@ -794,6 +826,7 @@ mod tests {
                 && action.cleared_markers.iter().any(|mark| mark == RELOAD_MARKER),
             "{action:?}"
         );
+
         for action in [action, rejoin_action(&world.view("node3"), "x", "reload", &[])] {
             assert_eq!(action_argv(&action)[8], "restart");
         }
@@ -844,11 +877,13 @@ mod tests {
                 "node5=172.16.0.45"
             ]
         );
+
         world.connect_chunkservers(&["node3", "node4", "node5"]);
         assert!(matches!(
             world.plan("node1", plan_wait_for_chunkservers),
             StepOutcome::Unchanged(_)
         ));
+
         world.facts_mut("node1").moosefs.peers.clear();
         world.state.insert("node4".to_owned(), Err("no route".to_owned()));
         assert_eq!(
@@ -856,6 +891,7 @@ mod tests {
             ["node3=172.16.0.43", "node5=172.16.0.45"],
             "the dead are not waited for"
         );
+
         world.cluster.moosefs.master.insert("MATOCS_LISTEN_PORT".into(), "9520".into());
         assert_eq!(planned_actions(&world.plan("node1", plan_wait_for_chunkservers)).len(), 1);
     }

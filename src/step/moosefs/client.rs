@@ -80,6 +80,7 @@ fn plan_client_mounts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         .flat_map(|file| &file.markers)
         .cloned()
         .collect();
+
     actions.extend(
         present_mounts.iter().filter_map(|mount| mount_action_if_needed(view, mount, &new_markers)),
     );
@@ -97,6 +98,7 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
     present_mounts
         .iter()
         .try_for_each(|mount| fstab::refuse_symlinked_mount_point(view, &mount.path))?;
+
     let entries = mount_fstab_entries(view);
     // An earlier step handles the mounts that the operator asked to unmount, and checks who is
     // using them.
@@ -108,6 +110,7 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
         .filter(|path| view.facts.client_mount(path).is_some() && !is_unmounted_earlier(path))
         .map(|path| unmount_action(path, false))
         .collect();
+
     if !present_mounts.is_empty() {
         let content = "# Written by mfsctl: mounts of MooseFS need it at boot.\nfuse\n";
         actions.extend(file::ensure_file(
@@ -115,11 +118,13 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
             ManagedFile::new(moosefs_layout::FUSE_MODULE, content),
         )?);
     }
+
     actions.extend(options_file_actions(view)?);
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
     let mounted: Vec<String> = fstab.lines().map(mount_option::strip_boot_options).collect();
     let is_there =
         |entry: &FstabEntry| mounted.contains(&mount_option::strip_boot_options(&entry.to_line()));
+
     // Both forms of a line produce the same mount.
     let differs = |mount: &ClientMount| {
         ![MountForm::Classic, MountForm::Nfs]
@@ -129,6 +134,7 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
     let changed: Vec<String> =
         present_mounts.iter().filter(|m| differs(m)).map(|m| remount_marker(&m.path)).collect();
     let mut fstab_write = fstab::ensure_block(view, FstabBlock::ClientMounts, &entries)?;
+
     if let Some(ActionKind::Write(write)) = fstab_write.as_mut().map(|a| &mut a.kind) {
         write.markers.extend(changed);
     }
@@ -252,6 +258,7 @@ mod tests {
             form: MountForm::Nfs,
             present: true,
         };
+
         world.node_mut("node6").mounts.push(other.clone());
         world.node_mut("node6").mounts.push(ClientMount {
             path: "/mnt/c".into(),
@@ -259,10 +266,12 @@ mod tests {
             ..other
         });
         world.resurvey();
+
         let outcome = world.plan("node6", plan_both_client_steps);
         let files: Vec<HostAction> =
             planned_actions(&outcome).iter().filter(|a| a.file().is_some()).cloned().collect();
         insta::assert_snapshot!(render_outcome(&StepOutcome::Actions(files)));
+
         let now: Vec<&str> =
             action_titles(&outcome).into_iter().filter(|t| t.starts_with("mount ")).collect();
         assert_eq!(now, ["mount /mnt/mfs", "mount /mnt/business1", "mount /mnt/c"]);
@@ -275,12 +284,14 @@ mod tests {
         second.path = "/mnt/second".into();
         world.node_mut("node6").mounts.push(second);
         world.resurvey();
+
         let outcome = world.plan_and_apply("node6", plan_both_client_steps);
         let mounts: Vec<&str> = action_titles(&outcome)
             .into_iter()
             .filter(|title| title.starts_with("mount "))
             .collect();
         assert_eq!(mounts, ["mount /mnt/second"]);
+
         add_responding_mount(&mut world, "/mnt/second");
         world.node_mut("node6").mounts[0].password =
             Some(crate::inventory::secret::Secret::new("changed"));
@@ -290,6 +301,7 @@ mod tests {
             ["change /etc/mfs/mounts/mnt-mfs.cfg", "mount /mnt/mfs again, with its new options"]
         );
         assert_eq!(planned_actions(&outcome)[1].cleared_markers, ["mount-mnt-mfs:remount"]);
+
         world.pending_markers.insert("mount-mnt-mfs:remount".into());
         assert_eq!(
             action_titles(&world.plan("node6", plan_both_client_steps)),
@@ -340,6 +352,7 @@ mod tests {
             render_outcome(&outcome).contains("change /etc/fstab")
                 && !render_outcome(&outcome).contains("| mfsmount")
         );
+
         world.node_mut("node6").mounts.clear();
         assert_eq!(
             action_titles(&world.plan("node6", plan_both_client_steps))[0],

@@ -111,6 +111,7 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
             .clears_marker(marker_for("restart"))
             .clears_marker(marker_for("reload"))
     };
+
     let fact = view.facts.units.get(unit);
     let mut actions = Vec::new();
     // Only the package creates the data directory, and only on installation.
@@ -123,10 +124,12 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
         .contains(&unit)
         && view.facts.files.get(dir) == Some(&FileFact::Missing)
         && view.facts.packages.installed.contains_key(name);
+
     if is_data_dir_lost {
         let argv = ["install", "-d", "-o", "mfs", "-g", "mfs", "-m", "0755", dir];
         actions.push(HostAction::run(format!("recreate the missing directory {dir}"), argv));
     }
+
     let needs_reload = is_pending("daemon-reload") || fact.needs_reload;
     let stray = stop_stray_daemon_action(view, unit);
     if !fact.is_active() || stray.is_some() {
@@ -144,6 +147,7 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
         });
         return actions;
     }
+
     if needs_reload {
         let action = HostAction::run("reload systemd's unit files", ["systemctl", "daemon-reload"]);
         actions.push(action.clears_marker(marker_for("daemon-reload")));
@@ -244,6 +248,7 @@ mod tests {
                 ended || active != "active"
             );
         };
+
         for (active, sub, ended) in [
             ("failed", "failed", true),
             ("activating", "auto-restart", true),
@@ -251,6 +256,7 @@ mod tests {
         ] {
             planned(&mut world, active, sub, ended);
         }
+
         // The unit fails repeatedly, and briefly appears to be running each time.
         planned(&mut world, "active", "running", false);
         world
@@ -300,11 +306,13 @@ mod tests {
             ["enable and start moosefs-metalogger"],
             "the package will make it"
         );
+
         world.install_package("node1", "moosefs-metalogger", "3.0.117-1");
         assert_eq!(
             titles(&world),
             ["recreate the missing directory /var/lib/mfs", "enable and start moosefs-metalogger"]
         );
+
         world.set_unit("node1", moosefs_layout::METALOGGER_UNIT, "active", "enabled");
         assert_eq!(
             titles(&world),
@@ -334,10 +342,12 @@ mod tests {
             ))
             .status
         };
+
         assert!(
             end("other").success() && child.try_wait().unwrap().is_none(),
             "another process with that number is left alone"
         );
+
         let reaper = std::thread::spawn(move || child.wait());
         assert!(end("sleep").success());
         assert!(!reaper.join().unwrap().unwrap().success());

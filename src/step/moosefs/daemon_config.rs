@@ -98,6 +98,7 @@ pub fn render_daemon_config(
         defaults.iter().map(|(k, v)| (*k, override_for(k).unwrap_or(v))).collect();
     let others = overrides.iter().filter(|(k, _)| !defaults.iter().any(|(t, _)| t == k));
     settings.extend(others.map(|(k, v)| (k.as_str(), v.as_str())));
+
     let context = json!({ "program": program, "cluster": cluster, "settings": settings });
     let content = template::render_template("mfs-daemon.cfg.j2", TEMPLATE, context)?;
     let path = format!("/etc/mfs/{program}.cfg");
@@ -127,6 +128,7 @@ mod tests {
             MooseFsDaemon::Chunkserver.marker_for_change(None, "DATA_PATH = /x\n"),
             "moosefs-chunkserver:restart"
         );
+
         let explicit = "WORKING_USER = mfs\nWORKING_GROUP = mfs\nDATA_PATH = /var/lib/mfs\n";
         assert_eq!(
             mark("MASTER_HOST = mfsmaster\nNICE_LEVEL = -19\n", explicit),
@@ -153,6 +155,7 @@ mod tests {
                 "{changed}"
             );
         }
+
         for changed in ["CSSERV_LISTEN_HOST = 10.0.0.3\n", "CSSERV_LISTEN_PORT = 9522\n"] {
             assert_eq!(
                 mark(MooseFsDaemon::Chunkserver, changed),
@@ -160,6 +163,7 @@ mod tests {
                 "it tells the master where it listens now: {changed}"
             );
         }
+
         assert_eq!(
             mark(MooseFsDaemon::Chunkserver, "MASTER_PORT = 9420\nBIND_HOST = *\n"),
             "moosefs-chunkserver:reload",

@@ -222,6 +222,7 @@ fn plan_check_not_removed(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     if departure.stage(None) == Some(DepartureStage::Left) {
         return StepOutcome::refused(
             format!(
@@ -233,6 +234,7 @@ fn plan_check_not_removed(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     let listed = |path: &String| view.node.disks.iter().any(|d| d.path == *path);
     let left: Vec<&str> = departure
         .disks_at_stage(DepartureStage::Left)
@@ -251,6 +253,7 @@ fn plan_check_not_removed(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     // Without the disk's line in mfshdd.cfg, chunks that exist only there would be missing.
     if let Some(path) = departure.disks_at_stage(DepartureStage::Leaving).find(|path| !listed(path))
     {
@@ -265,6 +268,7 @@ fn plan_check_not_removed(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     StepOutcome::Unchanged(
         if departure.0.is_empty() {
             "nothing is being removed"
@@ -286,6 +290,7 @@ fn plan_record_departure(view: &StepView) -> StepOutcome {
             "run `mfsctl node remove` or `mfsctl disk remove`",
         );
     };
+
     let departure = recorded_departures(view.facts).with_request(request);
     if departure == recorded_departures(view.facts) {
         return StepOutcome::Unchanged("recorded already".to_owned());
@@ -296,6 +301,7 @@ fn plan_record_departure(view: &StepView) -> StepOutcome {
             script_command(DELETE_RECORD_SCRIPT, &[LEAVING_FILE]),
         )]);
     }
+
     let file = ManagedFile::new(LEAVING_FILE, departure.to_file_content());
     StepOutcome::from_result(file::ensure_file(view, file), "recorded already")
 }
@@ -314,12 +320,14 @@ fn plan_disable_daemons(view: &StepView) -> StepOutcome {
             (fact.is_active() || fact.is_enabled()).then(|| action.with_timeout(STOP_TIMEOUT));
         unit_stop.into_iter().chain(daemon::stop_stray_daemon_action(view, unit))
     };
+
     let units = [
         (NodeRole::Chunkserver, moosefs_layout::CHUNKSERVER_UNIT),
         (NodeRole::Metalogger, moosefs_layout::METALOGGER_UNIT),
     ];
     let node_units = units.into_iter().filter(|(role, _)| view.node.has_role(*role));
     let mut actions: Vec<HostAction> = node_units.flat_map(|(_, unit)| stop(unit)).collect();
+
     // Anybody with that code can join as a chunkserver. The witness keeps its own secret until the
     // masters no longer use it.
     let path = moosefs_layout::CHUNKSERVER_CFG;
@@ -412,17 +420,20 @@ mod tests {
             config(&world)
         );
         assert!(matches!(world.plan("node3", plan_check_not_removed), StepOutcome::Unchanged(_)));
+
         record_request(&mut world, node3_request(Some("/mnt/mfs2"), Some(DepartureStage::Left)));
         assert!(!config(&world).contains("/mnt/mfs2"), "{}", config(&world));
         assert!(
             render_outcome(&world.plan("node3", plan_check_not_removed))
                 .contains("mfsctl disk add node3 /mnt/mfs2")
         );
+
         world.node_mut("node3").disks.pop();
         assert!(
             matches!(world.plan("node3", plan_check_not_removed), StepOutcome::Unchanged(_)),
             "the inventory has lost it"
         );
+
         record_request(&mut world, node3_request(Some("/mnt/mfs2"), Some(DepartureStage::Leaving)));
         assert!(
             render_outcome(&world.plan("node3", plan_check_not_removed))
@@ -438,6 +449,7 @@ mod tests {
             node_after_departures(&world.view("node3")).disks.iter().all(|d| d.mark == Some('*'))
         );
         assert!(node_after_departures(&world.view("node4")).disks.iter().all(|d| d.mark.is_none()));
+
         world.options.departure = Some(node3_request(None, None));
         assert_eq!(
             planned_actions(&world.plan("node3", plan_record_departure))[0].title,
@@ -447,12 +459,14 @@ mod tests {
             matches!(world.plan("node4", plan_record_departure), StepOutcome::Refused(_)),
             "the request is about another node"
         );
+
         record_request(&mut world, node3_request(None, Some(DepartureStage::Left)));
         assert!(has_left(&world.state, world.view("node3").node));
         assert!(
             render_outcome(&world.plan("node3", plan_check_not_removed))
                 .contains("mfsctl node add node3")
         );
+
         // `rotate-secrets` and `provision --only chunkservers` do not run the `not-left` step.
         for name in ["chunk-disks", "chunkserver-running", "metalogger-running"] {
             assert_eq!(
@@ -461,6 +475,7 @@ mod tests {
                 "{name}"
             );
         }
+
         let facts = world.facts_mut("node3");
         apply_request_to_facts(facts, &node3_request(None, None));
         assert_eq!(recorded_departures(facts), DepartureRecord::default());
@@ -512,6 +527,7 @@ mod tests {
         assert!(matches!(world.plan("node3", plan_disable_daemons), StepOutcome::Unchanged(_)));
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
         assert_eq!(planned_actions(&world.plan("node3", plan_disable_daemons)).len(), 1);
+
         // The file with the code is deleted last, and is not written again while the inventory
         // still lists the node.
         world.plan_and_apply("node3", step_planner("chunkserver-config"));
@@ -520,6 +536,7 @@ mod tests {
                 .title
                 .starts_with("delete /etc/mfs/mfschunkserver.cfg")
         );
+
         record_request(&mut world, node3_request(None, Some(DepartureStage::Left)));
         assert_eq!(
             render_outcome(&world.plan("node3", step_planner("chunkserver-config"))),

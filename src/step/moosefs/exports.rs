@@ -47,6 +47,7 @@ pub(in crate::step) fn plan_exports(view: &StepView) -> Result<StepOutcome, Step
             action.title.push_str(&format!(", which revokes access to {}", revoked.join(", ")));
         }
     }
+
     clear_markers_if_master_stopped(view, &mut actions);
     let rotation_note = "old passwords stay valid until every client uses the new ones";
     Ok(StepOutcome::from_actions(
@@ -108,6 +109,7 @@ fn revoked_exports(view: &StepView, transitional: &[ExportRule]) -> Vec<String> 
             .chain(transitional)
             .any(|e| e.network == network && e.path == path)
     };
+
     let place = |line: &str| {
         let mut words = line.split_whitespace();
         let network = words.next().filter(|word| !word.starts_with('#'))?;
@@ -142,6 +144,7 @@ fn outdated_exports_in_use<'a>(
         {
             return BTreeSet::new();
         }
+
         let uses = |m: &ClientMount| {
             m.present
                 && m.password.is_some()
@@ -187,6 +190,7 @@ fn parse_export_line(line: &str) -> Option<ExportRule> {
     {
         return None;
     }
+
     let options = options
         .split(',')
         .filter(|option| !option.starts_with("password="))
@@ -229,6 +233,7 @@ pub(in crate::step) fn clear_markers_if_master_stopped(
         .filter(|m| MASTER_MARKERS.contains(&m.as_str()))
         .cloned()
         .collect();
+
     if markers.is_empty() {
         return;
     }
@@ -267,6 +272,7 @@ mod tests {
             options: vec![],
             password: None,
         });
+
         let outcome = world.plan("node1", plan_exports);
         insta::assert_snapshot!(render_outcome(&outcome));
         assert_eq!(planned_actions(&outcome)[0].file().unwrap().secrets.len(), 1);
@@ -287,18 +293,21 @@ mod tests {
         for node in ["node6", "node7", "node8"] {
             world.node_mut(node).mounts[0].password = Some(Secret::new("another"));
         }
+
         let both = |world: &StepFixture| {
             let text = render_outcome(&world.plan("node1", plan_exports));
             assert!(text.contains("maproot=0,password=another"), "{text}");
             text.contains("maproot=0,password=export-password")
         };
         assert!(both(&world));
+
         let outcome = world.plan("node1", plan_exports);
         assert_eq!(
             planned_actions(&outcome)[0].file().unwrap().secrets.len(),
             2,
             "the old one is masked too"
         );
+
         let mut later = StepFixture {
             cluster: world.cluster.clone(),
             state: world.state.clone(),
@@ -308,10 +317,12 @@ mod tests {
         assert!(
             matches!(later.plan("node1", plan_exports), StepOutcome::Unchanged(reason) if reason.contains("old passwords stay valid"))
         );
+
         // The client's file is written, but the mount is in use and could not be remounted.
         mount(&mut world);
         world.facts_mut("node7").pending.insert("mount-mnt-mfs:remount".into());
         assert!(both(&world));
+
         world.facts_mut("node7").pending.clear();
         assert!(!both(&world));
         world.state.insert("node8".into(), Err("no route".into()));
@@ -330,6 +341,7 @@ mod tests {
         world.plan_and_apply("node1", plan_exports);
         world.cluster.exports[1].password = Some(Secret::new("guests-new"));
         world.state.insert("node8".into(), Err("no route".into()));
+
         let lines = |node: &str| -> Vec<String> {
             let text = render_outcome(&world.plan(node, plan_exports));
             text.lines()
@@ -349,6 +361,7 @@ mod tests {
                 .unwrap()
                 .ends_with("in use on node8")
         );
+
         world.state = StepFixture::new().state;
         assert_eq!(old_passwords_notice(&world.cluster, &world.state), None);
     }

@@ -53,12 +53,14 @@ fn plan_first_metadata(view: &StepView) -> StepOutcome {
             "finish creating the first metadata (an earlier run was interrupted)",
         );
     }
+
     if mounted && facts.data.master_file_names().next().is_some() {
         return StepOutcome::Unchanged(describe_existing_metadata(
             &facts.data,
             &cluster.data_path(),
         ));
     }
+
     let runs_ha_agent =
         |n: &&Node| facts_of(view.state, &n.name).is_some_and(ha_agent::is_ha_active);
     if let Some(Node { name: ha_node, .. }) =
@@ -79,6 +81,7 @@ fn plan_first_metadata(view: &StepView) -> StepOutcome {
             "the HA agent runs on {ha_node} and mounts the volume itself"
         ));
     }
+
     match (
         find_metadata_or_unsurveyed_node(view),
         find_metalogger_copy(view)
@@ -242,6 +245,7 @@ fn find_existing_chunks(view: &StepView) -> Option<StepRefusal> {
         .filter(used)
         .map(|node| node.name.as_str())
         .collect();
+
     (!names.is_empty()).then(|| StepRefusal {
         found: format!(
             "there are chunks of a file system on {}, but no master or metalogger has its metadata",
@@ -329,6 +333,7 @@ fn find_metadata_on_master(view: &StepView, node: &Node, facts: &HostFacts) -> O
             ),
         });
     }
+
     let in_data = moosefs.data.master_file_names().next().map(|n| format!("{data_path}/{n}"));
     let is_metadata_file = |n: &&String| {
         n.as_str() != "metadata.mfs.empty"
@@ -341,6 +346,7 @@ fn find_metadata_on_master(view: &StepView, node: &Node, facts: &HostFacts) -> O
             .find(is_metadata_file)
             .map(|n| format!("{mount_point}/{n}"))
     };
+
     if let Some(path) = in_data.or_else(in_mount_point) {
         let place =
             if mounted { "on the volume" } else { "in the directory under the unmounted volume" };
@@ -349,6 +355,7 @@ fn find_metadata_on_master(view: &StepView, node: &Node, facts: &HostFacts) -> O
             fix: restore_or_move_advice(view),
         });
     }
+
     let (path, header) = moosefs
         .default_dir_headers
         .iter()
@@ -412,6 +419,7 @@ mod tests {
         let data = &mut world.facts_mut("node1").moosefs.data;
         data.files.insert("metadata.mfs.back".into(), file_of_size(5807));
         data.headers.insert("metadata.mfs.back".into(), saved_metadata_header(125, 0x6b02));
+
         let StepOutcome::Unchanged(why) = world.plan("node1", plan_first_metadata) else {
             unreachable!()
         };
@@ -419,6 +427,7 @@ mod tests {
             why,
             "/data/drbd/mfs/metadata.mfs.back exists: version 125, id 0000000000006b02"
         );
+
         world.set_unit("node1", "keepalived.service", "active", "");
         assert!(matches!(world.plan("node1", plan_first_metadata), StepOutcome::Unchanged(_)));
         world.facts_mut("node1").moosefs.data.headers.clear();
@@ -452,11 +461,13 @@ mod tests {
             expect_first_metadata_refusal(&world).found,
             "node2 has /data/drbd/mfs/metadata.mfs, in the directory under the unmounted volume"
         );
+
         let mut world = StepFixture::new();
         world.facts_mut("node1").moosefs.under_mount_point.push("metadata.mfs.back".into());
         assert!(
             expect_first_metadata_refusal(&world).found.contains("/data/drbd/metadata.mfs.back")
         );
+
         let mut world = StepFixture::new();
         world
             .facts_mut("node2")
@@ -464,6 +475,7 @@ mod tests {
             .metalogger
             .files
             .insert("metadata_ml.mfs.back".into(), file_of_size(5807));
+
         // New masters cannot run a restore, so the advice must include provisioning them first.
         let fix = expect_first_metadata_refusal(&world).fix;
         let command = fix.split('`').nth(1).unwrap();
@@ -472,6 +484,7 @@ mod tests {
             include_str!("../../../docs/disasters.md").contains(&format!(" {command}\n")),
             "the manual has another command: {fix}"
         );
+
         world.set_file("node1", HA_SCRIPT, "#!/bin/sh\n", 0o755);
         assert!(
             expect_first_metadata_refusal(&world)
@@ -480,6 +493,7 @@ mod tests {
             "{:?}",
             expect_first_metadata_refusal(&world)
         );
+
         let mut world = StepFixture::new();
         world
             .facts_mut("node2")
@@ -491,6 +505,7 @@ mod tests {
                 .found
                 .contains("/var/lib/mfs/metadata.mfs, version 9")
         );
+
         let mut world = StepFixture::new();
         mount_volume(&mut world, "node2");
         assert!(expect_first_metadata_refusal(&world).found.contains("mounted on node2 too"));
@@ -505,6 +520,7 @@ mod tests {
                 .found
                 .starts_with("/var/lib/mfs on node2 cannot be read")
         );
+
         // Of two disks with an id, od could read only one.
         let mut world = StepFixture::new();
         world.facts_mut("node4").identity = crate::fact::identity::parse_identity(
@@ -533,6 +549,7 @@ mod tests {
                 && refusal.fix.contains(".metaid"),
             "{refusal:?}"
         );
+
         // A cluster that was removed without deleting its data still has the metadata on the
         // volume.
         world.facts_mut("node1").drbd.backing = BackingContent::Drbd;
@@ -558,6 +575,7 @@ mod tests {
                 "/dev/ubdb",
                 &[("TYPE", "xfs"), ("LABEL", &filesystem::chunk_disk_label(owner, "/mnt/mfs1"))],
             );
+
             let refusal = expect_first_metadata_refusal(&world);
             assert!(
                 refusal.found.starts_with(
@@ -570,6 +588,7 @@ mod tests {
                     && refusal.fix.ends_with("`wipefs -a /dev/ubdb` on node4"),
                 "{refusal:?}"
             );
+
             world.options.overwrite.insert("node4:/dev/ubdb".into());
             assert_eq!(
                 begins(&world),
@@ -578,6 +597,7 @@ mod tests {
             );
             world.options.overwrite.clear();
         }
+
         world.set_file(
             "node4",
             HOSTS,
@@ -585,6 +605,7 @@ mod tests {
             0o644,
         );
         assert!(begins(&world), "a run that was cut off has formatted it");
+
         world.set_file("node4", HOSTS, "", 0o644);
         world.set_blkid_tags("node4", "/dev/ubdb", &[("TYPE", "xfs"), ("LABEL", "mfs-metadata")]);
         assert!(begins(&world));
@@ -605,10 +626,12 @@ mod tests {
             expect_first_metadata_refusal(&world).found.contains("metalogger's copy"),
             "no volume, no metadata"
         );
+
         // The volume is inactive, as DRBD's units leave it.
         world.add_metadata_volume("node1", 1, "-wi-------");
         assert_eq!(planned_actions(&world.plan("node1", plan_first_metadata)).len(), 1);
         world.facts_mut("node1").drbd.backing = BackingContent::Drbd;
+
         let outcome = world.plan("node1", plan_first_metadata);
         let [action] = planned_actions(&outcome) else { unreachable!("{outcome:?}") };
         let guard = action.guards.first().unwrap();
@@ -616,6 +639,7 @@ mod tests {
             action.title == "use the metadata in /data/drbd/mfs"
                 && guard.on_failure == crate::step::GuardFailurePolicy::Stop
         );
+
         let dir = tempfile::tempdir().unwrap();
         let found = || {
             run_locally(&script_command(
@@ -627,6 +651,7 @@ mod tests {
         };
         std::fs::write(dir.path().join("metadata.mfs.back"), "MFSM NEW").unwrap();
         assert!(!found(), "an empty file system is none of which there are copies");
+
         std::fs::write(dir.path().join("metadata.mfs"), "MFSM 2.0 and more").unwrap();
         assert!(found());
     }

@@ -52,6 +52,7 @@ pub fn check_metadata_id(view: &StepView) -> Result<(), StepRefusal> {
     let describe_ids = |foreign_id: u64| {
         format!("metadata id {foreign_id:016X}, this cluster has {cluster_id:016X}")
     };
+
     if let Some(foreign_id) = foreign.first().and_then(|path| identity.disks.get(*path)) {
         let files: Vec<String> = foreign.iter().map(|path| format!("{path}/.metaid")).collect();
         return Err(StepRefusal {
@@ -68,6 +69,7 @@ pub fn check_metadata_id(view: &StepView) -> Result<(), StepRefusal> {
             ),
         });
     }
+
     if let Some(foreign_id) = identity.metadata_id.filter(|id| *id != cluster_id) {
         return Err(StepRefusal {
             found: format!(
@@ -91,6 +93,7 @@ pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
     let cluster = view.cluster;
     let node = view.node;
     let facts = view.facts;
+
     // A master that could not be surveyed may still have an earlier virtual IP.
     let masters: Option<Vec<&HostFacts>> = cluster
         .nodes_with_role(NodeRole::Master)
@@ -105,6 +108,7 @@ pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
         };
         address == cluster.vip.address || masters.iter().any(knows)
     };
+
     let master_clients = [
         (NodeRole::Chunkserver, "mfschunkserver", moosefs_layout::port_for_chunkservers(cluster)),
         (NodeRole::Metalogger, "mfsmetalogger", moosefs_layout::port_for_metaloggers(cluster)),
@@ -114,12 +118,14 @@ pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
     let end = managed_block::end_line("");
     let hosts = facts.files.content(HOSTS).unwrap_or_default();
     let block = hosts.lines().skip_while(|line| *line != begin).take_while(|line| *line != end);
+
     for (address, name) in block.filter_map(|line| line.split_once(' ')) {
         let Some(address) =
             address.parse::<Ipv4Addr>().ok().filter(|address| !is_own_master_address(*address))
         else {
             continue;
         };
+
         // A machine may be a chunkserver here and a client there, where the masters have different
         // names.
         let is_taken = |role: NodeRole| node.has_role(role) || name == cluster.vip.name;
@@ -131,6 +137,7 @@ pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
         else {
             continue;
         };
+
         return Err(StepRefusal {
             found: format!(
                 "{} belongs to another cluster: {program} there is connected to the master at \
@@ -162,6 +169,7 @@ pub fn check_no_duplicate_machine(view: &StepView) -> Result<(), StepRefusal> {
     let are_both_connected = |other: &&Node| {
         is_chunkserver_connected(view, node) && is_chunkserver_connected(view, other)
     };
+
     let Some(other) = view
         .cluster
         .nodes_with_role(NodeRole::Chunkserver)
@@ -169,6 +177,7 @@ pub fn check_no_duplicate_machine(view: &StepView) -> Result<(), StepRefusal> {
     else {
         return Ok(());
     };
+
     Err(StepRefusal {
         found: format!(
             "{} ({}) and {} ({}) are the same machine, {}, which can run only one chunkserver",
@@ -187,12 +196,14 @@ fn find_clone_source<'a>(view: &'a StepView) -> Option<&'a Node> {
     if is_chunkserver_connected(view, view.node) {
         return None;
     }
+
     let same = |node: &&Node| {
         node.name != view.node.name
             && facts_of(view.state, &node.name).and_then(server_identity) == Some(own_identity)
     };
     let twins: Vec<&Node> =
         view.cluster.nodes_with_role(NodeRole::Chunkserver).filter(same).collect();
+
     // In a stopped cluster any of them could keep the id, so the first in the inventory does.
     let first = view
         .cluster
@@ -238,12 +249,14 @@ mod tests {
             Ok(()),
             "the id of this cluster is not known"
         );
+
         world
             .facts_mut("node1")
             .moosefs
             .data
             .headers
             .insert("metadata.mfs.back".into(), saved_metadata_header(9, 0xB));
+
         let refusal = check_metadata_id(&world.view("node3")).unwrap_err();
         assert!(
             refusal.found.contains("000000000000000A, this cluster has 000000000000000B"),
@@ -253,6 +266,7 @@ mod tests {
             refusal.fix.contains("/mnt/mfs1/.metaid") && refusal.fix.contains("deleted"),
             "{refusal:?}"
         );
+
         world.facts_mut("node3").identity.disks.insert("/mnt/mfs1".into(), 0xB);
         assert_eq!(check_metadata_id(&world.view("node3")), Ok(()));
         world.facts_mut("node3").identity.metadata_id = Some(0xA);
@@ -269,6 +283,7 @@ mod tests {
                 .map(|node| check_no_duplicate_machine(&world.view(node)).is_err())
         };
         assert_eq!(refused(&world), [false; 3], "where it is not known");
+
         for (node, machine) in [
             ("node3", "b7 2 db1"),
             ("node4", "b7 2 db1"),
@@ -277,6 +292,7 @@ mod tests {
         ] {
             world.facts_mut(node).system.instance_id = machine.to_owned();
         }
+
         assert_eq!(refused(&world), [true, true, false], "one may be a client, too");
         let message = crate::step::testing::expect_refusal(
             &world.plan("node4", crate::step::testing::step_planner("chunk-disks")),
@@ -287,6 +303,7 @@ mod tests {
             message.starts_with("node4 (172.16.0.44) and node3 (172.16.0.43) are the same machine"),
             "{message}"
         );
+
         world.connect_chunkservers(&["node3"]);
         assert_eq!(refused(&world), [true, true, false]);
         world.connect_chunkservers(&["node3", "node4"]);

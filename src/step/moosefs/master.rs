@@ -46,15 +46,18 @@ fn plan_disable_master_unit(view: &StepView) -> StepOutcome {
              keeps it from starting at boot",
         );
     }
+
     if unit.exists() && !unit.is_enabled() {
         return StepOutcome::Unchanged(
             "moosefs-master does not start at boot by itself".to_owned(),
         );
     }
+
     let disable = HostAction::run(
         "keep moosefs-master from starting at boot",
         ["systemctl", "disable", MASTER_UNIT],
     );
+
     // If this plan installs the packages, that step has already disabled the unit.
     StepOutcome::Actions(vec![
         disable.only_if("the unit is enabled", ["systemctl", "--quiet", "is-enabled", MASTER_UNIT]),
@@ -74,6 +77,7 @@ fn render_master_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
         ("CHANGELOG_SAVE_MODE", "2"),
         ("BACK_LOGS", "50"),
     ];
+
     if let Some(auth) = auth_code::master_auth_code(view)? {
         defaults.insert(3, ("AUTH_CODE", auth));
     }
@@ -140,6 +144,7 @@ fn check_data_path_unchanged(view: &StepView) -> Result<(), StepRefusal> {
     else {
         return Ok(());
     };
+
     Err(StepRefusal {
         found: format!(
             "mfsmaster on {} keeps its metadata in {configured}, the inventory says {}",
@@ -184,11 +189,13 @@ fn check_changelog_stays_on_volume(view: &StepView) -> Result<(), StepRefusal> {
     let is_promoted_warm = |node: &&Node| {
         facts_of(view.state, &node.name).is_some_and(|facts| facts.ha_agent.is_master_promoted_warm)
     };
+
     let Some((mode, node)) =
         background_mode.zip(view.cluster.nodes_with_role(NodeRole::Master).find(is_promoted_warm))
     else {
         return Ok(());
     };
+
     Err(StepRefusal {
         found: format!(
             "mfsmaster on {} was promoted from a warm standby, and would write no changelog with \
@@ -232,6 +239,7 @@ fn check_ports_free(view: &StepView) -> Result<(), StepRefusal> {
             ),
         })
     });
+
     let witness_port = cluster.ha.witness_port;
     let agent_conflict = view
         .facts
@@ -262,6 +270,7 @@ pub(in crate::step) fn plan_master_config(view: &StepView) -> Result<StepOutcome
     check_settings_allow_start(view)?;
     check_changelog_stays_on_volume(view)?;
     check_ports_free(view)?;
+
     let mut actions =
         file::ensure_files(view, vec![render_master_cfg(view)?, render_topology_cfg(view)?])?;
     let is_rotating_code = auth_code::master_auth_code(view)?.is_none();
@@ -271,6 +280,7 @@ pub(in crate::step) fn plan_master_config(view: &StepView) -> Result<StepOutcome
     {
         action.title.push_str(", without an AUTH_CODE until every chunkserver has the new one");
     }
+
     clear_markers_if_master_stopped(view, &mut actions);
     let unchanged = if is_rotating_code {
         "no AUTH_CODE until every chunkserver has the new one"
@@ -315,6 +325,7 @@ mod tests {
         world.plan_and_apply("node1", plan_master_config);
         world.add_process("node1", "mfsmaster");
         world.cluster.moosefs.master.insert("BACK_LOGS".into(), "60".into());
+
         let outcome = world.plan("node1", plan_master_config);
         let [action] = planned_actions(&outcome) else { unreachable!("{outcome:?}") };
         assert!(
@@ -322,6 +333,7 @@ mod tests {
                 && render_outcome(&outcome).contains("BACK_LOGS = 60")
         );
         assert_eq!(action.title, "change /etc/mfs/mfsmaster.cfg");
+
         world.cluster.moosefs.master.insert("NICE_LEVEL".into(), "-5".into());
         assert!(
             render_outcome(&world.plan("node1", plan_master_config))
@@ -382,11 +394,13 @@ mod tests {
             listener("mfsmaster", 9421),
             listener("rabbitmq_export", 9419),
         ];
+
         let outcome = world.plan("node2", plan_master_config);
         assert_eq!(
             expect_refusal(&outcome).found,
             "port 9419 of node2 is used by rabbitmq_export, and mfsmaster needs it"
         );
+
         world.cluster.moosefs.master.insert("MATOML_LISTEN_PORT".into(), "9519".into());
         assert!(matches!(world.plan("node2", plan_master_config), StepOutcome::Actions(_)));
         world.cluster.moosefs.master.clear();
@@ -414,6 +428,7 @@ mod tests {
                 .collect();
             matches!(world.plan("node2", plan_master_config), StepOutcome::Refused(_))
         };
+
         assert!(
             refuses("127.0.0.1", None)
                 && refuses("::", None)
@@ -433,11 +448,13 @@ mod tests {
             refusal(&world).found,
             "mfsmaster on node1 keeps its metadata in /data/drbd, the inventory says /data/drbd/mfs"
         );
+
         world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd/meta\n", 0o640);
         assert_eq!(refusal(&world).fix, "set moosefs.data_dir to meta in the inventory");
         // A package's default configuration does not count until a master runs with it.
         world.set_file("node1", moosefs_layout::MASTER_CFG, "# DATA_PATH = /var/lib/mfs\n", 0o640);
         assert!(matches!(world.plan("node2", plan_master_config), StepOutcome::Actions(_)));
+
         world.add_process("node1", "mfsmaster");
         assert!(refusal(&world).found.contains("in /var/lib/mfs"));
         world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd/mfs\n", 0o640);

@@ -59,6 +59,7 @@ pub fn metalogger_cfg_action(view: &StepView) -> Result<Option<HostAction>, Step
         ("BACK_META_KEEP_PREVIOUS", "3"),
         ("BACK_LOGS", "50"),
     ];
+
     if port != "9419" {
         defaults.push(("MASTER_PORT", &port));
     }
@@ -80,6 +81,7 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
     if let Some(refusal) = daemon::refusal_if_masked(view, moosefs_layout::METALOGGER_UNIT) {
         return StepOutcome::Refused(refusal);
     }
+
     let dir = moosefs_layout::metalogger_dir(view.node);
     let mut actions = daemon::ensure_running_actions(view, moosefs_layout::METALOGGER_UNIT);
     let start =
@@ -90,6 +92,7 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
             view.facts.moosefs.metalogger.headers.get(METADATA_COPY_FILE),
             Some(MetadataHeader::Saved { .. })
         );
+
     if let Some((index, action)) = new_copy {
         actions.insert(index, action);
     }
@@ -104,6 +107,7 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
                     .to_owned(),
             );
         }
+
         if !daemon::starts_unit(&actions) {
             let title = "restart moosefs-metalogger, which downloads metadata only when it starts";
             actions.push(
@@ -111,6 +115,7 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
                     .with_unit_operation(UnitOperation::Restart),
             );
         }
+
         let seconds = DOWNLOAD_STALL_TIMEOUT.as_secs().to_string();
         let wait =
             script_command(WAIT_FOR_COPY_SCRIPT, &[moosefs_layout::METALOGGER_UNIT, dir, &seconds]);
@@ -148,6 +153,7 @@ pub fn discard_pre_restore_copy_action(view: &StepView) -> Option<HostAction> {
         moosefs_layout::METALOGGER_UNIT,
         moosefs_layout::metalogger_dir(view.node),
     ]);
+
     let vip = view.cluster.vip.address.to_string();
     let port = moosefs_layout::port_for_metaloggers(view.cluster).to_string();
     let action = HostAction::run(
@@ -156,6 +162,7 @@ pub fn discard_pre_restore_copy_action(view: &StepView) -> Option<HostAction> {
         ),
         argv,
     );
+
     // Without a master to download from, the old copy may be the best there is.
     Some(action.with_timeout(DOWNLOAD_TIMEOUT).require(
         format!("a master serves at {vip}"),
@@ -203,6 +210,7 @@ mod tests {
         assert!(
             DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", moosefs_layout::DATA_DIR))
         );
+
         let log = tempfile::NamedTempFile::new().unwrap();
         for (before, runs, after) in [
             ("1: A\n2: B\n", false, "1: A\n2: B\n"),
@@ -229,12 +237,14 @@ mod tests {
             action_titles(&outcome),
             ["enable and start moosefs-metalogger", "wait until moosefs-metalogger runs", copy]
         );
+
         set_metalogger_running(&mut world);
         let outcome = world.plan("node1", plan_metalogger_running);
         assert_eq!(
             action_titles(&outcome),
             ["restart moosefs-metalogger, which downloads metadata only when it starts", copy]
         );
+
         world
             .facts_mut("node1")
             .moosefs
@@ -242,11 +252,13 @@ mod tests {
             .headers
             .insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
         assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
+
         world.pending_markers.insert("moosefs-metalogger:reload".into());
         assert_eq!(
             action_titles(&world.plan("node1", plan_metalogger_running)),
             ["reload moosefs-metalogger"]
         );
+
         world.pending_markers.insert("moosefs-metalogger:restart".into());
         let outcome = world.plan("node1", plan_metalogger_running);
         assert_eq!(
@@ -274,6 +286,7 @@ mod tests {
             "20261222T061200\n",
             0o600,
         );
+
         let outcome = world.plan("node1", plan_metalogger_running);
         let titles = action_titles(&outcome);
         assert_in_order(
@@ -284,6 +297,7 @@ mod tests {
                 "wait until /var/lib/mfs/metadata_ml.mfs.back exists",
             ],
         );
+
         let new_copy = &planned_actions(&outcome)[0];
         let words = [
             "afresh",
@@ -297,6 +311,7 @@ mod tests {
             new_copy.guards.first().map(|guard| guard.on_failure),
             Some(GuardFailurePolicy::Stop)
         );
+
         // The marker alone causes no action on a running metalogger.
         set_metalogger_running(&mut world);
         assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));

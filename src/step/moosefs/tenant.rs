@@ -81,6 +81,7 @@ pub fn tenants_needing_update<'a>(
             .filter(|t| facts.pending.contains(&distrust_marker(t)) || !is_in_stamp(t))
             .collect();
     };
+
     all.filter(|t| {
         !directories.get(&t.folder).is_some_and(|dir| directory_matches_tenant(t, mode(t), dir))
     })
@@ -232,6 +233,7 @@ fn create_directory_actions(
             .as_ref()
             .and_then(|directories| directories.get(&tenant.folder))
             .map(|dir| dir.mode);
+
         // Programs that do not run as root may lose access through this change, so the title
         // mentions it.
         if let Some((mode, current_mode)) =
@@ -243,6 +245,7 @@ fn create_directory_actions(
             );
             changes_permissions = true;
         }
+
         arguments.extend([
             tenant.folder.clone(),
             mode.map(format_octal_mode).unwrap_or_default(),
@@ -250,6 +253,7 @@ fn create_directory_actions(
         ]);
         arguments.extend(storage_setting_arguments(tenant));
     }
+
     let apply = HostAction::run(title, script_command(SCRIPT, &arguments))
         .with_stdin(admin_mount_options(export))
         .with_timeout(Duration::from_secs(180));
@@ -311,6 +315,7 @@ fn plan_delete_tenant_directory(view: &StepView) -> Result<StepOutcome, StepRefu
             "only a tenant's own directory can be removed",
         ));
     }
+
     let export = find_admin_export(view, false)?;
     let arguments = [
         view.cluster.vip.name.clone(),
@@ -392,6 +397,7 @@ mod tests {
             planned_actions(&outcome)[0].title,
             "create the directories of business1, business2"
         );
+
         let text = render_outcome(&outcome);
         assert!(
             text.contains(
@@ -406,6 +412,7 @@ mod tests {
             1,
             "the stamp counts for nothing without metadata"
         );
+
         world
             .facts_mut("node1")
             .moosefs
@@ -413,6 +420,7 @@ mod tests {
             .files
             .insert("metadata.mfs".into(), MetadataFileStat::default());
         assert!(matches!(world.plan("node6", plan_tenant_directories), StepOutcome::Unchanged(_)));
+
         world.cluster.tenants[1].mode = 0o700;
         assert_eq!(
             planned_actions(&world.plan("node6", plan_tenant_directories))[0].title,
@@ -432,12 +440,14 @@ mod tests {
             .files
             .insert("metadata.mfs".into(), MetadataFileStat::default());
         assert!(matches!(world.plan("node6", plan_tenant_directories), StepOutcome::Unchanged(_)));
+
         let asked = world.cluster.tenants[1].clone();
         distrust_stamp(&mut world.state, &asked);
         assert_eq!(
             action_titles(&world.plan("node6", plan_tenant_directories)),
             ["create the directories of business2"]
         );
+
         let dir = TenantDir { mode: 0o770, ids: "1000:1000".into(), ..TenantDir::default() };
         world.facts_mut("node6").moosefs.tenants =
             Some(BTreeMap::from([("/business1".into(), dir.clone()), ("/business2".into(), dir)]));
@@ -460,6 +470,7 @@ mod tests {
             ("/business1".into(), dir(0o770)),
             ("/business2".into(), dir(0o755)),
         ]));
+
         let title = "create the directories of business2; /business2 gets the permissions 0770 \
                      instead of 0755";
         assert_eq!(planned_actions(&world.plan("node6", plan_tenant_directories))[0].title, title);
@@ -481,17 +492,20 @@ mod tests {
                 .contains(" /business1 '' "),
             "the volume may only not be mounted yet"
         );
+
         world
             .facts_mut("node1")
             .moosefs
             .data
             .files
             .insert("metadata.mfs".into(), MetadataFileStat::default());
+
         let unseen = world.apply_and_assert_converged("node6", plan_tenant_directories);
         assert!(
             render_outcome(&unseen).contains(" /business1 '' '' '' '' '' /business2 '' "),
             "the script looks whether it is there"
         );
+
         world.facts_mut("node6").files.insert(moosefs_layout::TENANTS_STAMP, FileFact::Missing);
         let dir =
             |name: &str, mode| (format!("/{name}"), TenantDir { mode, ..TenantDir::default() });
@@ -500,11 +514,13 @@ mod tests {
             planned_actions(&world.plan_and_apply("node6", plan_tenant_directories))[0].title,
             "create the directories of business2"
         );
+
         world.facts_mut("node6").moosefs.tenants =
             Some([dir("business1", 0o755), dir("business2", 0o770)].into());
         assert!(matches!(world.plan("node6", plan_tenant_directories), StepOutcome::Unchanged(_)));
         world.facts_mut("node6").moosefs.tenants =
             Some([dir("business1", 0o750), dir("business2", 0o755)].into());
+
         let title = "create the directories of business2; /business2 gets the permissions 0770 \
                      instead of 0755";
         assert_eq!(
@@ -527,6 +543,7 @@ mod tests {
         assert!(
             matches!(world.plan("node6", plan_tenant_directories), StepOutcome::Refused(r) if r.found.contains("set quotas") && r.fix.contains("admin"))
         );
+
         world.cluster.exports[0].options.push("admin".into());
         let text = render_outcome(&world.plan("node6", plan_tenant_directories));
         assert!(
@@ -534,6 +551,7 @@ mod tests {
                 && text.contains("goal=2 trashtime=3600 quota=1073741824"),
             "{text}"
         );
+
         let mut dir = TenantDir {
             mode: 0o770,
             ids: "1000:1000".into(),
@@ -547,6 +565,7 @@ mod tests {
             planned_actions(&world.plan("node6", plan_tenant_directories))[0].title,
             "create the directories of business1"
         );
+
         dir.quota = Some(1 << 30);
         world.facts_mut("node6").moosefs.tenants =
             Some(BTreeMap::from([("/business1".into(), dir)]));
@@ -563,17 +582,20 @@ mod tests {
             matches!(world.plan("node6", plan_prune_stamp), StepOutcome::Unchanged(_)),
             "the quota is not set yet"
         );
+
         world.cluster.tenants.truncate(1);
         assert!(!render_outcome(&world.plan("node6", plan_prune_stamp)).contains("business2"));
         assert!(matches!(
             world.plan("node6", plan_delete_tenant_directory),
             StepOutcome::Unchanged(_)
         ));
+
         world.options.tenant_directory_to_delete = Some("/business2".into());
         assert!(
             render_outcome(&world.plan("node6", plan_delete_tenant_directory))
                 .contains("9421 --delete /business2")
         );
+
         for wrong in ["/", "business2", "/a/../b", ""] {
             world.options.tenant_directory_to_delete = Some(wrong.into());
             assert!(

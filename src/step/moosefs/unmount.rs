@@ -59,6 +59,7 @@ fn plan_unmount(view: &StepView) -> StepOutcome {
             format!("nothing is mounted at {paths}")
         });
     }
+
     if let (Some(refusal), false) = (refusal_if_busy(view, &points), request.lazy) {
         return StepOutcome::Refused(refusal);
     }
@@ -107,6 +108,7 @@ fn refusal_if_busy(view: &StepView, points: &[&str]) -> Option<StepRefusal> {
             ));
         }
     }
+
     let command = if view.options.removal.is_some() { "remove-cluster" } else { "client umount" };
     (!messages.is_empty()).then(|| StepRefusal {
         found: messages.join("; "),
@@ -163,6 +165,7 @@ mod tests {
             action_titles(&world.plan("node6", plan_unmount)),
             ["unmount /mnt/mfs/below", "unmount /mnt/mfs"]
         );
+
         world.options.unmount.paths.insert("/mnt/mfs/below".into());
         assert_eq!(action_titles(&world.plan("node6", plan_unmount)), ["unmount /mnt/mfs/below"]);
         add_holder(&mut world, "/mnt/mfs/below", MountUse::Mount, "/mnt/mfs/below/other");
@@ -170,6 +173,7 @@ mod tests {
             matches!(world.plan("node6", plan_unmount), StepOutcome::Refused(_)),
             "that one stays"
         );
+
         world.facts_mut("node6").mounts.mounted.clear();
         let StepOutcome::Unchanged(reason) = world.plan("node6", plan_unmount) else {
             unreachable!()
@@ -197,18 +201,21 @@ mod tests {
         let StepOutcome::Refused(refusal) = world.plan("node6", plan_unmount) else {
             unreachable!()
         };
+
         assert_eq!(refusal.found, "/mnt/mfs is in use: tail (pid 7, joe) has /mnt/mfs/log open");
         world.options.unmount.lazy = true;
         assert!(
             action_titles(&world.plan("node6", plan_unmount))[0]
                 .contains("detaching it if it is in use")
         );
+
         world.options.unmount = UnmountRequest {
             paths: BTreeSet::from(["/mnt/idle".to_owned()]),
             ..UnmountRequest::default()
         };
         world.options.unmount.nodes.insert("node7".into());
         assert!(matches!(world.plan("node6", plan_unmount), StepOutcome::Unchanged(_)));
+
         world.options.unmount.nodes.insert("node6".into());
         assert_eq!(action_titles(&world.plan("node6", plan_unmount)), ["unmount /mnt/idle"]);
     }

@@ -91,6 +91,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
             capability::ExternalProgram::Master => node.has_role(NodeRole::Master),
             _ => node.disks.len() > 1,
         };
+
         for lack in CAPABILITIES_WITHOUT_WORKAROUND
             .iter()
             .copied()
@@ -100,6 +101,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
             let upgrade = capability::upgrade_command(cluster.moosefs.version);
             note(format!("{lack}; without it {}. `{upgrade}` fixes this", lack.capability.without));
         }
+
         let peer = cluster.peer(node);
         let peer_version =
             facts_of(state, &peer.name).and_then(|facts| facts.version_of(ExternalProgram::Master));
@@ -116,6 +118,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
                 peer.name
             ));
         }
+
         let daemons = [
             (
                 NodeRole::Master,
@@ -136,6 +139,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
                 &node.chunkserver,
             ),
         ];
+
         for (_, daemon, program, settings) in
             daemons.into_iter().filter(|(role, ..)| node.has_role(*role))
         {
@@ -148,6 +152,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
                      forbids"
                 ));
             }
+
             if capability::chunkserver_never_tests_chunks(version)
                 && is_nonzero_duration(settings.get("HDD_MIN_TEST_INTERVAL"))
             {
@@ -156,6 +161,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
                      chunks: remove that setting"
                 ));
             }
+
             for ignored in describe_ignored_settings(version, settings) {
                 note(format!("{} {version} {ignored}", daemon.program()));
             }
@@ -184,6 +190,7 @@ mod tests {
             (of(97, "HDD_TEST_SPEED"), of(103, "HDD_TEST_SPEED"), of(97, "ATIME_MODE")),
             (1, 0, 0)
         );
+
         let kept = |patch, seconds: &str| {
             describe_ignored_settings(
                 ReleaseVersion::new(3, 0, patch),
@@ -193,11 +200,13 @@ mod tests {
                 )]),
             )
         };
+
         assert_eq!(
             kept(105, "7200"),
             ["uses at most 3600 for the setting CHANGELOG_PRESERVE_SECONDS; 3.0.106 allows more"]
         );
         assert!(kept(105, "3600").is_empty() && kept(106, "7200").is_empty());
+
         // The option was introduced separately in both version lines.
         let of =
             |major, minor, patch| supports_export_disable(ReleaseVersion::new(major, minor, patch));
@@ -211,6 +220,7 @@ mod tests {
             version_limit_notes(&world.cluster, &world.state).is_empty(),
             "nothing is installed"
         );
+
         for (node, package) in [
             ("node1", "moosefs-master"),
             ("node2", "moosefs-master"),
@@ -218,6 +228,7 @@ mod tests {
         ] {
             world.install_package(node, package, "3.0.97-1.rhsystemd");
         }
+
         world.cluster.moosefs.master.insert("RESERVE_SPACE".into(), "1GiB".into());
         let reported = version_limit_notes(&world.cluster, &world.state);
         assert_eq!(reported.len(), 2, "{reported:#?}");
@@ -233,6 +244,7 @@ mod tests {
             reported[1],
             "node1, node2: mfsmaster 3.0.97 ignores the setting RESERVE_SPACE, which 3.0.103 reads"
         );
+
         world.cluster.exports[0].options.push("disable=unlink".into());
         let reported = version_limit_notes(&world.cluster, &world.state);
         assert!(

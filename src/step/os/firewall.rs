@@ -65,6 +65,7 @@ pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening>
             [moosefs_layout::port_for_chunkservers(cluster), master_client_port(cluster)]
                 .map(|port| FirewallOpening { port: Some(port), source: None }),
         );
+
         let metalogger_port = moosefs_layout::port_for_metaloggers(cluster);
         let downloads_metadata = |other: &&Node| {
             other.name != node.name
@@ -88,18 +89,21 @@ pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening>
             openings.extend(ports.map(|port| FirewallOpening { port, source: peer }));
         }
     }
+
     if node.has_role(NodeRole::Chunkserver) {
         openings.insert(FirewallOpening {
             port: Some(moosefs_layout::chunkserver_port(node)),
             source: None,
         });
     }
+
     if is_witness(cluster, node) {
         openings.extend(
             addresses_with_role(NodeRole::Master)
                 .map(|from| FirewallOpening { port: Some(cluster.ha.witness_port), source: from }),
         );
     }
+
     if cluster.runs_jobs(node) {
         // The masters read the results of all jobs, and the other nodes ask the masters whether
         // expiry is paused.
@@ -282,6 +286,7 @@ pub(in crate::step) fn openings_by_zone<'a>(
             );
         }
     }
+
     let host = |address: Ipv4Addr| (u32::from(address), u32::from(address));
     let clients = cluster
         .exports
@@ -301,6 +306,7 @@ pub(in crate::step) fn openings_by_zone<'a>(
             matching_zones.contains(&zone) || (matching_zones.is_empty() && zone == interface_zone)
         })
     };
+
     let names: IndexSet<&str> =
         [interface_zone].into_iter().chain(zone_sources.iter().map(|(zone, _)| *zone)).collect();
     let with_openings = |zone: &'a str| {
@@ -313,6 +319,7 @@ pub(in crate::step) fn openings_by_zone<'a>(
                 .collect::<Vec<FirewallOpening>>(),
         )
     };
+
     names
         .into_iter()
         .map(with_openings)
@@ -353,6 +360,7 @@ fn plan_firewall(view: &StepView) -> StepOutcome {
             _ => "found no firewall that drops packets by default".to_owned(),
         });
     };
+
     match opening_actions(view, &required, &firewall_name, &closed) {
         Err(refusal) => StepOutcome::Refused(refusal),
         Ok(actions) if !view.cluster.firewall && !actions.is_empty() => {
@@ -425,6 +433,7 @@ fn opening_actions(
                             is_open_in_zone,
                         )
                     });
+
                 actions.extend(firewalld_actions(
                     zone,
                     "add",
@@ -432,6 +441,7 @@ fn opening_actions(
                     &now,
                     &format!("open in firewalld's zone {zone}"),
                 ));
+
                 let title = format!("keep open in firewalld's zone {zone} after a reload");
                 actions.extend(firewalld_actions(
                     zone,
@@ -471,6 +481,7 @@ fn opening_actions(
                     .with_stdin(rules),
                 );
             }
+
             if let Some((path, text)) = file {
                 let needed = required.iter().filter(|o| {
                     closed.contains(o) || nft_has_mfsctl_rule(&firewall_facts.runtime_rules, o)
@@ -608,6 +619,7 @@ fn is_open_in_zone(other_nodes: &[Ipv4Addr], lines: &[String], opening: &Firewal
         }
         None => values_of("protocols:").any(|token| token == "vrrp"),
     };
+
     let rule = format_rich_rule(opening);
     let open = plain
         || values_of("target:").any(|token| token == "ACCEPT")
@@ -770,6 +782,7 @@ mod tests {
              from 172.16.0.42, 9420/tcp, 9421/tcp, 9425/tcp from 172.16.0.42"
         );
         assert_eq!(openings_of("node3"), "9422/tcp");
+
         let port = world.cluster.ha.witness_port;
         assert!(
             openings_of("node4").contains(&format!("{port}/tcp from 172.16.0.41"))
@@ -793,6 +806,7 @@ mod tests {
             runtime_rules: zone_listing("", &[]),
             permanent_rules: zone_listing("", &[]),
         };
+
         let outcome = world.plan("node1", plan_firewall);
         let argv: Vec<&[String]> = planned_actions(&outcome).iter().map(action_argv).collect();
         assert_eq!(
@@ -803,6 +817,7 @@ mod tests {
             argv[2][..4],
             ["firewall-cmd", "--permanent", "--zone=public", "--add-port=9420/tcp"]
         );
+
         let rules: Vec<String> = argv[1]
             .iter()
             .filter_map(|w| w.strip_prefix("--add-rich-rule="))
@@ -810,6 +825,7 @@ mod tests {
             .collect();
         assert_eq!(rules.len(), 5);
         assert!(rules.contains(&r#"rule family="ipv4" source address="172.16.0.42" port port="7788" protocol="tcp" accept"#.to_owned()));
+
         let after = zone_listing("9000-9420/tcp 9421/tcp", &rules);
         world.facts_mut("node1").firewall.runtime_rules.clone_from(&after);
         assert_eq!(
@@ -817,6 +833,7 @@ mod tests {
             2,
             "what is not kept is missing after the next boot"
         );
+
         world.facts_mut("node1").firewall.permanent_rules = after;
         assert!(matches!(world.plan("node1", plan_firewall), StepOutcome::Unchanged(_)));
     }
@@ -870,6 +887,7 @@ mod tests {
                 permanent_rules: now.clone(),
                 runtime_rules: now,
             };
+
             let node = world.cluster.node("node3").unwrap();
             let (keeper, closed) = find_closed_openings(
                 &world.cluster,
@@ -879,6 +897,7 @@ mod tests {
             .unwrap();
             (keeper, format_openings(&closed), render_outcome(&world.plan("node3", plan_firewall)))
         };
+
         let (keeper, closed, shown) = open(&mut world, "", "9422/tcp");
         assert_eq!((keeper.as_str(), closed.as_str()), ("firewalld's zone internal", "9422/tcp"));
         assert!(
@@ -887,11 +906,13 @@ mod tests {
             "{shown}"
         );
         assert!(open(&mut world, "9422/tcp", "").2.starts_with("unchanged"));
+
         world.cluster.exports[0].network = "*".into();
         assert!(
             open(&mut world, "9422/tcp", "").2.starts_with("unchanged"),
             "the zone of all nodes is enough"
         );
+
         // Clients may come from elsewhere too.
         world.cluster.exports[0].network = "10.9.0.0/16".into();
         let (keeper, closed, shown) = open(&mut world, "9422/tcp", "");
@@ -931,6 +952,7 @@ mod tests {
         };
         world.facts_mut("node1").firewall =
             status(&["Status: active", "9420/tcp                   ALLOW       Anywhere"]);
+
         let shown = render_outcome(&world.plan("node1", plan_firewall));
         assert!(
             !shown.contains("9420")
@@ -938,6 +960,7 @@ mod tests {
                 && shown.contains("ufw allow from 172.16.0.42"),
             "{shown}"
         );
+
         let all = [
             "9420:9421/tcp ALLOW Anywhere",
             "9420/tcp ALLOW Anywhere",
@@ -975,6 +998,7 @@ mod tests {
                 "{now:?}"
             );
         };
+
         // The list lacks node3's own address, because no administrator adds a rule for a node on
         // that node itself.
         let others = [41, 42, 44, 45, 11, 12, 13]
@@ -999,6 +1023,7 @@ mod tests {
         ] {
             check(FirewallBackend::Ufw, rule.lines().map(str::to_owned).collect(), enough);
         }
+
         for (what, enough) in [
             ("accept", true),
             (r#"port port="9419-9422" protocol="tcp" accept"#, true),
@@ -1009,6 +1034,7 @@ mod tests {
             let rule = format!(r#"rule family="ipv4" source address="172.16.0.0/24" {what}"#);
             check(FirewallBackend::Firewalld("public".into()), zone_listing("", &[rule]), enough);
         }
+
         for (rule, enough) in [
             ("ip saddr 172.16.0.0/24 accept", true),
             ("ip saddr 172.16.0.0/24 accept comment \"cluster\"", true),
@@ -1044,15 +1070,18 @@ mod tests {
                 .title
                 .contains("only until the next boot")
         );
+
         let chain = "chain input {\n\t\ttype filter hook input priority 0; policy drop;\n\t}\n";
         let rules =
             format!("#!/usr/sbin/nft -f\nflush ruleset\ntable inet filter {{\n\t{chain}}}\n");
         world.set_file("node3", NFTABLES_CONF, &rules, 0o755);
+
         let outcome = world.plan("node3", plan_firewall);
         let rule = "insert rule inet filter input tcp dport 9422 accept comment \"mfsctl: \
                     9422/tcp\"";
         assert!(render_outcome(&outcome).contains(rule), "{}", render_outcome(&outcome));
         assert_eq!(planned_actions(&outcome).len(), 2);
+
         world.apply_writes("node3", &outcome);
         world.facts_mut("node3").firewall.runtime_rules =
             vec!["tcp dport 9422 accept comment \"mfsctl: 9422/tcp\"".into()];

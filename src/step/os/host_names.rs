@@ -61,6 +61,7 @@ fn plan_hostname(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     if let Some(old_identity) = old_identity_of_active_master(view) {
         return StepOutcome::refused(
             format!(
@@ -71,6 +72,7 @@ fn plan_hostname(view: &StepView) -> StepOutcome {
              switchover`, then change them again",
         );
     }
+
     if actual == expected {
         return StepOutcome::Unchanged(format!("uname -n says {expected}"));
     }
@@ -79,6 +81,7 @@ fn plan_hostname(view: &StepView) -> StepOutcome {
             "its host name is {actual}; only masters need the name from the inventory"
         ));
     }
+
     let has_cloud_init =
         HOSTS_TEMPLATES.iter().any(|path| view.facts.files.content(path).is_some());
     let cloud_init_advice = if has_cloud_init {
@@ -87,6 +90,7 @@ fn plan_hostname(view: &StepView) -> StepOutcome {
     } else {
         ""
     };
+
     // Suggest renaming the node only if the host name is unique. A new or cloned machine may share
     // it with another node.
     let is_free = |node: &Node| {
@@ -164,6 +168,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
             ),
         });
     }
+
     identity::check_not_in_other_cluster(view)?;
     let text = view.facts.files.content(HOSTS).unwrap_or_default();
     let names = required_host_entries(view);
@@ -174,6 +179,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
         else {
             continue;
         };
+
         // An IPv6 line does not affect the IPv4 address that MooseFS looks up.
         if address.contains(':') || address.parse() == Ok(*expected_address) {
             continue;
@@ -182,6 +188,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
             on_other_networks.insert(*expected_address);
             continue;
         }
+
         return Err(StepRefusal {
             found: format!(
                 "{HOSTS}: line {line} says that {name} is {address}, the inventory says \
@@ -192,6 +199,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
             ),
         });
     }
+
     // Keep publishing the old virtual IP until a master has the new one, so that an interrupted run
     // leaves no node without a master.
     let vip = view.cluster.vip.address;
@@ -207,6 +215,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
             .into_iter()
             .map(|name| format!("{served_vip} {name}")),
     );
+
     let edit = |path: &str, text: &str, without_loopback: &str| {
         managed_block::ensure_edited_file(
             view,
@@ -216,6 +225,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
             None,
         )
     };
+
     let mut actions: Vec<HostAction> = edit(HOSTS, text, &without_loopback)?.into_iter().collect();
     for path in HOSTS_TEMPLATES {
         let Some(template) = view.facts.files.content(path) else { continue };
@@ -284,6 +294,7 @@ fn old_vip_names_in_use<'a>(
         .into_iter()
         .filter_map(|path| view.facts.files.content(path));
     let settings = files.filter_map(|text| daemon_config::read_setting(text, "MASTER_HOST"));
+
     // While a reload is pending, the old name is no longer in the daemons' files, but `/etc/hosts`
     // still has it at the address of the current name.
     let units =
@@ -337,6 +348,7 @@ fn is_own_loopback(view: &StepView, line: &str) -> bool {
             || field.strip_prefix(name.as_str()).is_some_and(|rest| rest.starts_with('.'))
     };
     let fields: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
+
     match fields.split_first() {
         Some((&"127.0.1.1", names)) => names.iter().any(|field| is_short_name(field)),
         Some((&"127.0.0.1", names)) => {
@@ -465,6 +477,7 @@ mod tests {
                 world.set_file(node, HOSTS, &booted(&template), 0o644);
                 world.set_file(node, path, &template, 0o644);
                 world.apply_and_assert_converged(node, plan_hosts_file);
+
                 let edited = world.facts_mut(node).files.content(path).unwrap().to_owned();
                 assert_eq!(edited.contains(&format!("\n{loopback}")), node == "node3", "{edited}");
                 world.set_file(node, HOSTS, &booted(&edited), 0o644);
@@ -473,6 +486,7 @@ mod tests {
                     "a boot undoes it: {edited}"
                 );
             }
+
             // If cloud-init does not manage /etc/hosts, its template is not edited.
             let mut world = StepFixture::new();
             world.set_file("node3", path, &template, 0o644);
@@ -498,6 +512,7 @@ mod tests {
         world.plan_and_apply("node6", plan_hosts_file);
         world.cluster.vip.name = "mfs".into();
         world.cluster.vip.address = Ipv4Addr::new(172, 16, 0, 48);
+
         let block = |world: &StepFixture| {
             render_outcome(&world.plan("node6", plan_hosts_file))
                 .split_once("# mfsctl begin\n")
@@ -506,12 +521,14 @@ mod tests {
                 .to_owned()
         };
         assert!(!block(&world).contains("mfsmaster"));
+
         world.add_mount("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
         assert!(
             block(&world).contains("| 172.16.0.48 mfs\n    | 172.16.0.48 mfsmaster\n"),
             "{}",
             block(&world)
         );
+
         world.apply_and_assert_converged("node6", plan_hosts_file);
         for other in ["mfs#mfs:9421", "mfs#printer:9421", "mfs#elsewhere:9421"] {
             world.facts_mut("node6").mounts.mounted[0].source = other.into();
@@ -529,6 +546,7 @@ mod tests {
         world.plan_and_apply("node3", plan_hosts_file);
         world.plan_and_apply("node3", step_planner("chunkserver-config"));
         world.cluster.vip.name = "mfs".into();
+
         let has_both = |world: &mut StepFixture| {
             world.plan_and_apply("node3", plan_hosts_file);
             let text = world.facts_mut("node3").files.content(HOSTS).unwrap();
@@ -536,6 +554,7 @@ mod tests {
             text.contains("172.16.0.47 mfsmaster\n")
         };
         assert!(has_both(&mut world), "its settings have the earlier one");
+
         world.plan_and_apply("node3", step_planner("chunkserver-config"));
         world.pending_markers.insert("moosefs-chunkserver:reconnect".into());
         assert!(has_both(&mut world), "it has not read them again yet");
@@ -563,6 +582,7 @@ mod tests {
             } else {
                 world.set_file("node1", HA_CONF, "VIP=172.16.0.47\nVIP_PREFIX=24\n", 0o600);
             }
+
             for node in ["node1", "node3"] {
                 world.plan_and_apply(node, plan_hosts_file);
             }
@@ -575,6 +595,7 @@ mod tests {
                     "{rendered}"
                 );
             }
+
             world.add_vip("node1");
             for node in ["node1", "node3"] {
                 let rendered = render_outcome(&world.plan(node, plan_hosts_file));
@@ -609,10 +630,12 @@ mod tests {
             world.facts_mut(node).moosefs.masters.insert(port, [there].into());
             assert!(refused(&world, node));
         }
+
         let rendered = render_outcome(&world.plan("node3", plan_hosts_file));
         let found = "refused: node3 belongs to another cluster: mfschunkserver there is connected \
                      to the master at 10.0.0.9\n";
         assert!(rendered.starts_with(found), "{rendered}");
+
         world.facts_mut("node2").ha_agent.addresses = vec![there];
         assert!(
             !refused(&world, "node3") && !refused(&world, "node6"),
@@ -706,10 +729,12 @@ mod tests {
             "127.0.0.1 localhost\n127.0.1.1\tnode1.example.com node1\n",
             0o644,
         );
+
         let first = world.apply_and_assert_converged("node1", plan_hosts_file);
         let head = "    | 127.0.0.1 localhost\n    | #127.0.1.1\tnode1.example.com node1\n    | # \
                     mfsctl begin\n";
         assert!(render_outcome(&first).contains(head), "{}", render_outcome(&first));
+
         // Nodes other than masters are not looked up by their own names.
         assert!(
             plan_with_hosts("node3", "127.0.1.1 node3\n").actions()[0]

@@ -87,6 +87,7 @@ fn ensure_needrestart_exemptions(view: &StepView) -> Result<Option<HostAction>, 
     if units.is_empty() || !view.facts.packages.is_installed("needrestart") {
         return Ok(None);
     }
+
     let mut text =
         "# Written by mfsctl: `mfsctl restart` restarts them one after the other.\n".to_owned();
     for unit in units {
@@ -138,11 +139,13 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
                 .to_owned(),
         });
     }
+
     let family = package_family(view)?;
     let required = required_packages(view, family);
     let facts = &view.facts.packages;
     check_version_line(view)?;
     leftover_el8_packages_refusal(view).map_or(Ok(()), Err)?;
+
     let missing: Vec<String> =
         required.into_iter().filter(|name| facts.version(name).is_none()).collect();
     if missing.is_empty() {
@@ -155,6 +158,7 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
         }
         return Ok(Vec::new());
     }
+
     incompatible_modules_refusal(view)
         .filter(|_| view.node.has_role(NodeRole::Master))
         .map_or(Ok(()), Err)?;
@@ -164,6 +168,7 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
             fix: format!("release it: apt-mark unhold {held}"),
         });
     }
+
     let system = &view.facts.system;
     for (path, free) in [("/", system.free_root), ("/var", system.free_var)] {
         if free < MIN_FREE_BYTES {
@@ -178,6 +183,7 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
             });
         }
     }
+
     let mut title = format!("install {}", missing.join(", ").replace('|', " or "));
     let mut args = Vec::new();
     if let Some((master, release)) = installed_master_release(view)
@@ -187,6 +193,7 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
             &format!(" (MooseFS {release} as on {master}, or the newest if that is not offered)");
         args.extend(["--like", release]);
     }
+
     args.extend(missing.iter().map(String::as_str));
     Ok(drbd_compatibility_check(view, family, &missing)
         .into_iter()
@@ -281,6 +288,7 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
     if can_client_stay_on_older_line(view, prefix, version) {
         return Ok(());
     }
+
     let is_fully_on_line = |facts: &HostFacts| {
         installed_moosefs_packages(facts).next().is_some()
             && installed_moosefs_packages(facts).all(|(_, version)| is_expected_line(version))
@@ -291,6 +299,7 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
         .iter()
         .map(|n| n.name.as_str())
         .filter(|name| facts_of(view.state, name).is_some_and(is_fully_on_line));
+
     let not_upgraded = not_upgraded.collect::<Vec<_>>().join(", ");
     let line = prefix.trim_end_matches('.');
     let upstream = release::upstream_version(version);
@@ -307,6 +316,7 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
             ),
         });
     }
+
     let fix = match release::compare_versions(upstream, line) {
         Ordering::Less => format!(
             "upgrade with `mfsctl upgrade all --to {line}`, or set moosefs.version to the \
@@ -318,6 +328,7 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
                 .to_owned()
         }
     };
+
     Err(StepRefusal {
         found: format!(
             "{name} {version} is installed on {}, the inventory says MooseFS {line}",
@@ -367,6 +378,7 @@ pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> 
                 PackageFamily::Dnf => None,
             });
         }
+
         let notify = &view.cluster.notify;
         if !notify.is_empty() {
             // On Enterprise Linux, curl-minimal conflicts with curl.
@@ -381,6 +393,7 @@ pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> 
             }
         }
     }
+
     if node.has_role(NodeRole::Metalogger) {
         names.insert("moosefs-metalogger");
     }
@@ -395,6 +408,7 @@ pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> 
             }
         }
     }
+
     if node.has_role(NodeRole::Client) {
         names.insert("moosefs-client");
         names.extend(fuse_package(view, family));
@@ -428,6 +442,7 @@ fn drbd_packages(view: &StepView, family: PackageFamily) -> &'static [&'static s
     const ELREPO_90: &[&str] = &["drbd90-utils", "kmod-drbd90"];
     const ELREPO_9X: &[&str] = &["drbd9x-utils", "kmod-drbd9x"];
     const LINBIT: &[&str] = &["drbd-utils", "kmod-drbd"];
+
     let installed =
         |names: &[&str]| names.iter().any(|name| view.facts.packages.is_installed(name));
     match family {
@@ -528,6 +543,7 @@ mod tests {
             world.use_centos(system);
             assert_eq!(drbd(&world), expected, "{system}");
         }
+
         for (system, installed, expected) in [
             ("7", "kmod-drbd90", "drbd90-utils kmod-drbd90"),
             ("9.4", "drbd84-utils", "drbd84-utils kmod-drbd84"),
@@ -538,6 +554,7 @@ mod tests {
                 [(installed.to_owned(), "9.1".to_owned())].into();
             assert_eq!(drbd(&world), expected, "{system} with {installed}");
         }
+
         world.facts_mut("node1").packages.installed =
             [("kmod-drbd9x".to_owned(), "9.1".to_owned())].into();
         world.cluster.repositories.elrepo = false;
@@ -587,6 +604,7 @@ mod tests {
             let [check, install] = planned_actions(&planned) else {
                 panic!("{}", render_outcome(&planned))
             };
+
             assert!(install.title.starts_with("install "));
             let script = format!(
                 "dnf() {{ printf 'Available Packages\\n{listed}  elrepo\\n'; }}\n\
@@ -600,6 +618,7 @@ mod tests {
             assert_eq!(out.status.success(), out.stderr.is_empty());
             String::from_utf8(out.stderr).unwrap()
         };
+
         let refused = stderr_of_check("9.2.2", "kmod-drbd9x.x86_64  9.3.3-1.el9_8.elrepo");
         assert!(
             refused.starts_with(
@@ -607,6 +626,7 @@ mod tests {
             ),
             "{refused}"
         );
+
         for (peer_version, listed, is_compatible) in [
             ("9.2.2", "kmod-drbd9x.x86_64  9.2.16-1.el9_6.elrepo", true),
             ("9.2.2", "kmod-drbd9x.x86_64\\n    1:9.2.17_5.14.0_570-1", false),
@@ -653,6 +673,7 @@ mod tests {
             world.plan("node1", plan_packages),
             StepOutcome::Unchanged("all packages are installed".into())
         );
+
         let installed = &mut world.facts_mut("node1").packages.installed;
         installed.remove("moosefs-master");
         installed.remove("keepalived");
@@ -664,6 +685,7 @@ mod tests {
             ),
             "{plan}"
         );
+
         world.use_centos("9");
         assert!(
             render_outcome(&world.plan("node3", plan_packages))
@@ -683,11 +705,13 @@ mod tests {
                 "{plan}"
             );
         }
+
         world.facts_mut("node2").packages.installed.remove("keepalived");
         assert!(
             !render_outcome(&world.plan("node2", plan_packages)).contains("--like"),
             "it is not about MooseFS"
         );
+
         install_all_required(&mut world, "node2", "4.59.2-1");
         assert!(
             !render_outcome(&world.plan("node3", plan_packages)).contains("--like"),
@@ -716,6 +740,7 @@ mod tests {
                 matches!(world.plan(node, plan_packages), StepOutcome::Unchanged(_)),
                 "without needrestart"
             );
+
             world.install_package(node, "needrestart", "3.6-7ubuntu4");
             let outcome = world.apply_and_assert_converged(node, plan_packages);
             let line = format!("    | $nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");

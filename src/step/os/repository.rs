@@ -165,6 +165,7 @@ fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
             format!("deb {signed}{} {}{components}\n", mirror.url, mirror.suite)
         }
     };
+
     let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}"))
         .with_marker(APT_UPDATE_MARKER);
     let list = file::ensure_file(view, list)?;
@@ -174,6 +175,7 @@ fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
     {
         return Ok(remove_file_if_present(view, APT_LIST).into_iter().collect());
     }
+
     actions.extend(list);
     if !actions.is_empty() || view.pending_markers.contains(APT_UPDATE_MARKER) {
         // Refresh only this list. The host's other sources may be unreachable, and do not matter
@@ -218,6 +220,7 @@ fn has_apt_source(view: &StepView, line: &str) -> bool {
         .filter(|token| !token.starts_with('['))
         .map(normalize)
         .collect();
+
     let mut enabled = view
         .facts
         .packages
@@ -281,6 +284,7 @@ fn rpm_repository_actions(
                     .any(|n| *n != major_version(view) && text.contains(&format!("/moosefs-{n}/")))
                     || names_other_el_release(view, text, "/yum/")
             };
+
             let is_current = view
                 .facts
                 .files
@@ -308,6 +312,7 @@ fn rpm_repository_actions(
             )?);
         }
     }
+
     // LINBIT's module comes from a repository of its own.
     if view.node.has_role(NodeRole::Master)
         && view.cluster.repositories.elrepo
@@ -315,6 +320,7 @@ fn rpm_repository_actions(
     {
         actions.extend(elrepo_actions(view, family)?);
     }
+
     // The lists of a repository that moved must not come from the cache. An unreachable mirror is
     // also reported here.
     let changes_mirror = actions
@@ -347,6 +353,7 @@ fn ensure_centos7_base_repository(view: &StepView) -> Result<Option<HostAction>,
     else {
         return Ok(None);
     };
+
     let section = |name: &str, dir: &str| {
         format!(
             "[{name}]\n\
@@ -422,6 +429,7 @@ fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostActi
             ELREPO_KEY,
         );
     }
+
     let major = view.facts.system.os.major();
     if !ENTERPRISE_LINUX_RELEASES.contains(&major) {
         return Err(StepRefusal {
@@ -429,6 +437,7 @@ fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostActi
             fix: "install DRBD there yourself, and set `repositories.elrepo: false`".to_owned(),
         });
     }
+
     let key = if major >= 10 { OFFICIAL_ELREPO_KEY_10 } else { OFFICIAL_ELREPO_KEY };
     let mut actions = download_and_import_key(view, ELREPO_KEY, key);
     if view
@@ -473,6 +482,7 @@ fn rpm_mirror_actions(
          gpgcheck=1\n\
          skip_if_unavailable=0\n"
     );
+
     if let Some(key) = mirror_key_file(mirror, key_path) {
         actions = import_key_actions(
             view,
@@ -482,6 +492,7 @@ fn rpm_mirror_actions(
         );
         text += &format!("gpgkey=file://{key_path}\n");
     }
+
     actions.extend(file::ensure_file(
         view,
         ManagedFile::new(path, text).with_marker(YUM_REFRESH_MARKER),
@@ -663,6 +674,7 @@ mod tests {
             assert_eq!(out.status.success(), file.exists());
             String::from_utf8(out.stderr).unwrap()
         };
+
         assert!(fetched("exit 1").contains("set repositories.base_url"));
         assert!(fetched("exit 0").contains("cannot fetch https://example.invalid/key"));
         assert_eq!(
@@ -690,6 +702,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             );
             std::fs::read_to_string(file).unwrap()
         };
+
         assert_eq!(fetched("http://proxy:3128"), "KEY by http://proxy:3128\n");
         assert_eq!(
             fetched("http://packages:3142"),
@@ -792,11 +805,13 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         debian.set_file("node3", APT_KEY, KEY, 0o644);
         apply_and_render(&mut debian, "node3");
         assert_eq!(pending_apt_sources_list(&debian.view("node3")), None);
+
         debian.cluster.moosefs.version = VersionLine::V4;
         assert!(
             pending_apt_sources_list(&debian.view("node3"))
                 .is_some_and(|list| list.contains("/moosefs-4/apt/debian/bookworm bookworm main\n"))
         );
+
         debian.cluster.repositories.moosefs = MooseFsSource::Distribution;
         assert_eq!(pending_apt_sources_list(&debian.view("node3")), None);
         let mut el = fixture_with_source(MooseFsSource::Official, Some("9.3"));
@@ -807,6 +822,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             0o644,
         );
         assert!(!render_outcome(&el.plan("node3", plan_repository)).contains("-el9.repo"));
+
         el.set_file(
             "node3",
             YUM_OFFICIAL,
@@ -817,6 +833,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             render_outcome(&el.plan("node3", plan_repository)).contains("/MooseFS-3-el9.repo"),
             "the system was upgraded"
         );
+
         el.cluster.moosefs.version = VersionLine::V4;
         assert!(
             render_outcome(&el.plan("node3", plan_repository))
@@ -853,11 +870,13 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
                         fix: choose another moosefs.version, or set repositories.moosefs to \
                         distribution or to a mirror\n";
         assert_eq!(render_outcome(&two.plan("node3", plan_repository)), expected);
+
         let mut six = fixture_with_source(MooseFsSource::Official, Some("6.10"));
         assert!(
             render_outcome(&six.plan("node3", plan_repository))
                 .contains("http://ppa.moosefs.com/MooseFS-3-el6.repo")
         );
+
         six.cluster.moosefs.version = VersionLine::V4;
         assert!(matches!(six.plan("node3", plan_repository), StepOutcome::Refused(_)));
         six.facts_mut("node3").system.os = crate::fact::system::OsRelease {
@@ -879,6 +898,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             matches!(six.plan("node6", plan_repository), StepOutcome::Refused(_)),
             "it has no client yet"
         );
+
         for node in ["node3", "node6"] {
             six.install_package(node, "moosefs-client", "3.0.117-1");
         }
@@ -887,6 +907,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             matches!(six.plan("node3", plan_repository), StepOutcome::Refused(_)),
             "a chunkserver"
         );
+
         six.cluster.moosefs.version = VersionLine::V3;
         assert!(matches!(six.plan("node6", plan_repository), StepOutcome::Actions(_)));
     }
@@ -903,11 +924,13 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             .filter(|l| l.len() < 120)
             .collect();
         insta::assert_snapshot!(short.join("\n"));
+
         // The files are written but the keys are not imported: only the import remains, until rpm
         // knows the key.
         assert!(render_outcome(&world.plan("node1", plan_repository)).contains("rpm --import"));
         world.facts_mut("node1").packages.rpm_keys.push(IMPORTED_KEY_NAME.into());
         assert!(matches!(world.plan("node1", plan_repository), StepOutcome::Unchanged(_)));
+
         world.pending_markers.insert(key_import_marker(YUM_KEY));
         assert!(
             render_outcome(&world.plan("node1", plan_repository))
@@ -959,6 +982,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
                 .insert("moosefs.list".into(), words.split(' ').map(str::to_owned).collect());
             matches!(world.plan("node3", plan_repository), StepOutcome::Actions(_))
         };
+
         let official = "repository.moosefs.com/moosefs-3/apt/debian/bookworm";
         for (words, is_written) in [
             (
@@ -977,6 +1001,7 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         ] {
             assert_eq!(writes(MooseFsSource::Official, &words), is_written, "{words}");
         }
+
         let of = |exclusive| MooseFsSource::Mirror(PackageMirror { exclusive, ..example_mirror() });
         assert!(!writes(of(false), "deb http://172.16.0.1/debian bookworm main contrib"));
         assert!(writes(of(false), "deb http://172.16.0.1/debian bookworm-updates main"));

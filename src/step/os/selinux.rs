@@ -39,6 +39,7 @@ fn plan_module(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     if !view.node.has_role(NodeRole::Master) && !view.node.has_role(NodeRole::Client) {
         return Ok(StepOutcome::Unchanged("its roles need no SELinux policy module".to_owned()));
     }
+
     let mut actions = Vec::from_iter(file::ensure_file(
         view,
         ManagedFile::new(SELINUX_MODULE, MODULE_TEXT).with_marker(LOAD_MARKER),

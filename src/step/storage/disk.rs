@@ -169,6 +169,7 @@ pub fn require_writable_device<'a>(
             ),
         });
     };
+
     if blocks.device(&probe.path).is_some_and(|d| d.read_only) {
         return Err(StepRefusal {
             found: format!("{device} is read-only"),
@@ -196,6 +197,7 @@ pub fn refuse_shared_disk(view: &StepView, device: &str) -> Result<(), StepRefus
             .find(|uuid| own_uuids.contains(uuid))
             .map(|uuid| format!("are the same disk, or one is a copy (UUID {uuid})")),
     };
+
     let mut others = view
         .state
         .iter()
@@ -208,6 +210,7 @@ pub fn refuse_shared_disk(view: &StepView, device: &str) -> Result<(), StepRefus
             .iter()
             .find_map(|(path, other)| Some((name, path, describe_match(other)?)))
     });
+
     let Some((name, path, description)) = duplicate else { return Ok(()) };
     Err(StepRefusal {
         found: format!("{device} on {node} and {path} on {name} {description}"),
@@ -240,6 +243,7 @@ pub fn device_users(view: &StepView, path: &str) -> Vec<String> {
             users.push(format!("{} ({}) uses it", device.name, device.kind));
         }
     }
+
     users.extend(
         blocks
             .scans
@@ -261,6 +265,7 @@ pub fn describe_contents(view: &StepView, probe: &DeviceScan) -> Vec<String> {
             if count == 1 { "" } else { "s" }
         ));
     }
+
     if let Some(fs) = probe.signature_type() {
         descriptions.push(describe_signature(view, &probe.path, fs, probe.label()));
     } else if probe.ambivalent
@@ -275,6 +280,7 @@ pub fn describe_contents(view: &StepView, probe: &DeviceScan) -> Vec<String> {
             }
         ));
     }
+
     if let Some(reason) = &probe.unreadable {
         descriptions.push(format!("something that cannot be read ({reason})"));
     }
@@ -285,6 +291,7 @@ pub fn describe_contents(view: &StepView, probe: &DeviceScan) -> Vec<String> {
             describe_signature(view, &probe.path, kind, None)
         ));
     }
+
     for part in &probe.partitions {
         let partition_contents = describe_contents(view, part);
         let partition_contents = if partition_contents.is_empty() {
@@ -346,6 +353,7 @@ fn lvm_activation_advice(view: &StepView, probe: &DeviceScan) -> Option<&'static
     }) {
         return None;
     }
+
     let has_devices_file = os.family() == Some(PackageFamily::Dnf) && os.major() >= 9;
     match (blocks.has_lvm_tools, has_devices_file) {
         (false, _) => uses_lvm(view.node).then_some("install lvm2 there and run `vgchange -aay`"),
@@ -405,6 +413,7 @@ pub fn erase_disk_if_allowed(
             fix,
         });
     }
+
     // It is unknown what would be erased.
     if let Some(reason) = &probe.unreadable {
         return Err(StepRefusal {
@@ -412,6 +421,7 @@ pub fn erase_disk_if_allowed(
             fix: "use another disk; `dmesg` on the node has details".to_owned(),
         });
     }
+
     let overwrite_key = format!("{node}:{device}");
     if !view.options.overwrite.contains(&overwrite_key) {
         let erase_advice = if view.options.volume_growth.is_some() {
@@ -433,6 +443,7 @@ pub fn erase_disk_if_allowed(
             ),
         });
     }
+
     let groups: Vec<&str> = view
         .facts
         .blocks
@@ -453,6 +464,7 @@ pub fn erase_disk_if_allowed(
             ),
         });
     }
+
     let require_same_disk = |action: HostAction| {
         action.require(
             format!("{device} is unchanged since the plan was made, and not in use"),
@@ -465,6 +477,7 @@ pub fn erase_disk_if_allowed(
                 .with_impact(ActionImpact::ErasesData),
         )
     };
+
     let mut actions: Vec<HostAction> = probe.partitions.iter().map(|p| wipe(&p.path)).collect();
     let mapped: Vec<&str> =
         mapped_partitions(view, probe).into_iter().map(|device| device.name.as_str()).collect();
@@ -475,6 +488,7 @@ pub fn erase_disk_if_allowed(
             release,
         )));
     }
+
     // The name may refer to another disk since the operator allowed this, so the title in the
     // confirmation prompt lists what will be lost.
     let title = format!(
@@ -557,16 +571,19 @@ mod tests {
                 run_locally(&no_signature_guard(path).iter().map(on_file).collect::<Vec<_>>());
             (out.status.success(), String::from_utf8(out.stdout).unwrap())
         };
+
         let guard = |path: &str| guard_with(path, "dd if=");
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("disk");
         let name = path.display().to_string();
         std::fs::File::create(&path).unwrap().set_len(32 << 20).unwrap();
         assert_eq!(guard(&name), (true, String::new()));
+
         let (ok, stdout) = guard_with(&name, "false if=");
         assert!(!ok && stdout.contains("read errors"), "{stdout}");
         let made = std::process::Command::new("mkfs.ext4").args(["-q", &name]).status().unwrap();
         assert!(made.success());
+
         let (ok, stdout) = guard(&name);
         assert!(!ok && stdout.contains("ext4"), "{stdout}");
         assert!(!guard("/no/such").0);

@@ -144,6 +144,7 @@ fn plan_module(view: &StepView) -> StepOutcome {
     {
         return StepOutcome::Refused(refusal);
     }
+
     let version = view.facts.drbd.status.version.as_deref();
     let mut load = Vec::new();
     if version.is_none() {
@@ -156,6 +157,7 @@ fn plan_module(view: &StepView) -> StepOutcome {
             ["test", "-r", "/proc/drbd"],
         ));
     }
+
     let actions = file::ensure_file(view, file).map(|write| write.into_iter().chain(load));
     StepOutcome::from_result(
         actions,
@@ -240,6 +242,7 @@ fn plan_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             fix: "`mfsctl provision --only names` says which of the two to change".to_owned(),
         });
     }
+
     // DRBD's own socket belongs to the kernel, so it has no process.
     let mut listeners = view.facts.network.listeners.iter().filter(|l| l.port == port);
     if let Some((process, pid)) = listeners.find_map(|l| Some((l.process.as_ref()?, l.pid?))) {
@@ -248,11 +251,13 @@ fn plan_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             fix: "stop that process, or set another drbd.port in the inventory".to_owned(),
         });
     }
+
     foreign_resource_refusal(view)
         .or_else(|| common_settings_refusal(view))
         .or_else(|| resource_conflict_refusal(view))
         .or_else(|| changed_volume_refusal(view))
         .map_or(Ok(()), Err)?;
+
     let mut actions = file::ensure_files(view, render_config_files(view)?)?;
     if !actions.is_empty() {
         let packaged = [ha_layout::DRBD_CONF, ha_layout::DRBD_COMMON]
@@ -266,6 +271,7 @@ fn plan_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         );
         actions.push(check);
     }
+
     actions.extend(multipath_blacklist_actions(view)?);
     Ok(StepOutcome::from_actions(actions, "up to date, the same on both masters"))
 }
@@ -279,6 +285,7 @@ fn multipath_blacklist_actions(view: &StepView) -> Result<Vec<HostAction>, StepR
     {
         return Ok(Vec::new());
     }
+
     let file = ManagedFile::new(ha_layout::MULTIPATH_CONF, MULTIPATH_BLACKLIST)
         .with_marker(ha_layout::MULTIPATH_RELOAD_MARKER);
     let mut actions: Vec<HostAction> = file::ensure_file(view, file)?.into_iter().collect();
@@ -319,6 +326,7 @@ fn common_settings_refusal(view: &StepView) -> Option<StepRefusal> {
     if view.options.adopting || others.is_empty() {
         return None;
     }
+
     let lost = ha_config::unsupported_drbd_settings(
         view.facts.files.content(path).filter(|text| !text.contains("Written by mfsctl"))?,
     );
@@ -357,6 +365,7 @@ fn resource_conflict_refusal(view: &StepView) -> Option<StepRefusal> {
             ),
         });
     }
+
     let address = format!("{}:{}", node.address, drbd.port);
     let (other, conflict) = ha_config::find_conflicting_resource(
         &view.facts.drbd.other_resource_config,
@@ -412,6 +421,7 @@ fn changed_volume_refusal(view: &StepView) -> Option<StepRefusal> {
         .lvs
         .iter()
         .any(|volume_fact| volume_fact.vg == vg && volume_fact.name == lv);
+
     (old_volume_exists && volume::is_disk_attached(view.cluster, view.facts)).then(|| StepRefusal {
         found: format!(
             "the metadata on {} is on /dev/{vg}/{lv}, the inventory says {}",
@@ -456,6 +466,7 @@ fn backing_device_path(view: &StepView, master: &Node) -> Option<String> {
         ha_config::parse_lv_path(disk).is_some_and(|(vg, lv)| vg == storage.vg && lv == storage.lv)
     };
     let hosts = texts.flat_map(ha_config::parse_drbd_resources).flat_map(|resource| resource.hosts);
+
     // A renamed master is listed under its old name.
     let candidates = hosts
         .filter_map(|host| Some((host.name != master.name, host.disk.filter(is_same_volume)?)));
@@ -487,6 +498,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
         }))
     };
     let mut hosts: Vec<Value> = view.cluster.masters().iter().filter_map(host).collect();
+
     // The order must be the same on both nodes regardless of their priorities, because new node ids
     // of DRBD 9 follow it.
     hosts.sort_by_key(|h| h["name"].to_string());
@@ -497,6 +509,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
             .map(|text| parse_node_ids(text, &drbd.resource))
             .find(|ids| !ids.is_empty())
     };
+
     let ids = view.cluster.masters().iter().find_map(configured_ids).unwrap_or_default();
     // If all addresses have changed, the HA agent's settings still have the address that the
     // resource file names.
@@ -507,6 +520,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
         id_by_old_address(host).or_else(|| ids.get(host["address"].as_str()?)).copied()
     };
     let mut used_ids: Vec<u8> = hosts.iter().filter_map(existing_id).collect();
+
     // A volume's DRBD metadata have room for one peer, so a new machine gets the id of the machine
     // that it replaces.
     let mut free_ids: Vec<u8> = ids.values().copied().collect();
@@ -519,6 +533,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
         used_ids.push(id);
         host["node_id"] = json!(id);
     }
+
     let inherited = inherited_resource_settings(view);
     let common = json!({
         "startup_timeout": drbd.startup_timeout,
@@ -529,6 +544,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
             "secret": inherited.secret.as_ref().map(Secret::expose),
         },
     });
+
     let mut common = ManagedFile::new(
         ha_layout::DRBD_COMMON,
         template::render_template("drbd-global_common.conf", COMMON_TEMPLATE, common)?,
@@ -537,6 +553,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
     if let Some(secret) = &inherited.secret {
         common = common.with_mode(0o600).with_secret(secret);
     }
+
     let resource = json!({
         "resource": drbd.resource,
         "device": drbd.device,
@@ -547,6 +564,7 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
         "secret": drbd.secret.expose(),
         "hosts": hosts,
     });
+
     Ok(vec![
         ManagedFile::new(ha_layout::DRBD_CONF, MAIN_CONFIG),
         common,
@@ -727,12 +745,14 @@ mod tests {
             matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
             "its disk is gone"
         );
+
         world.add_metadata_volume("node1", 1 << 30, "-wi-ao----");
         let outcome = world.plan("node1", plan_config);
         assert_eq!(
             expect_refusal(&outcome).found,
             "the metadata on node1 is on /dev/vgdrbr/mfs, the inventory says /dev/vgother/mfs"
         );
+
         world.facts_mut("node1").drbd = DrbdFacts::default();
         assert!(
             matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
@@ -759,17 +779,20 @@ mod tests {
             assert_eq!(text.matches(mapped).count(), 2, "{text}");
             world.facts_mut(node).drbd.other_resource_config.clear();
         }
+
         world.add_metadata_volume("node1", 1 << 30, "-wi-ao----");
         assert!(
             matches!(world.plan("node1", plan_config), StepOutcome::Unchanged(_)),
             "it is the inventory's"
         );
+
         world.node_mut("node1").storage.as_mut().unwrap().lv = "other".into();
         assert!(
             expect_refusal(&world.plan("node1", plan_config))
                 .found
                 .contains("is on /dev/vgdrbr/mfs")
         );
+
         world.node_mut("node1").storage.as_mut().unwrap().lv = "mfs".into();
         rename_master(&mut world, "node1", "zeta");
         let text = render_outcome(&world.plan("zeta", plan_config));
@@ -803,6 +826,7 @@ mod tests {
             "{}",
             render_outcome(&first)
         );
+
         world.pending_markers.insert(ha_layout::MULTIPATH_RELOAD_MARKER.to_owned());
         assert_eq!(
             planned_actions(&world.plan("node1", plan_config)).len(),
@@ -862,6 +886,7 @@ mod tests {
             )
             .unwrap()
         };
+
         assert_eq!(
             state("connection:Connecting"),
             "cs:Connecting ro:Secondary/Unknown ds:UpToDate/DUnknown \n"
@@ -907,6 +932,7 @@ mod tests {
                       \"of-all\";\n }\n\
                       }\n";
         world.set_file("node1", ha_layout::DRBD_COMMON, common, 0o644);
+
         let written = |world: &mut StepFixture| {
             world.plan_and_apply("node1", plan_config);
             world.facts_mut("node1").files.content(ha_layout::DRBD_COMMON).unwrap().to_owned()
@@ -919,6 +945,7 @@ mod tests {
                 "{text}"
             );
         }
+
         assert!(matches!(world.plan("node1", plan_config), StepOutcome::Unchanged(_)));
         world.facts_mut("node1").drbd.other_resource_files.clear();
         assert!(!written(&mut world).contains("shared-secret"), "nobody needs it");
@@ -936,6 +963,7 @@ mod tests {
             matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
             "there are none"
         );
+
         world.facts_mut("node1").drbd.other_resource_files = vec!["/etc/drbd.d/web.res".to_owned()];
         let outcome = world.plan("node1", plan_config);
         assert!(
@@ -946,6 +974,7 @@ mod tests {
             render_outcome(&outcome)
         );
         assert!(expect_refusal(&outcome).fix.contains("into /etc/drbd.d/web.res"));
+
         world.set_file(
             "node1",
             ha_layout::DRBD_COMMON,
@@ -1013,14 +1042,17 @@ mod tests {
                     render_outcome(&outcome)
                 ),
             }
+
             world.options.adopting = true;
             assert!(
                 matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
                 "an adoption renames the other file"
             );
+
             world.facts_mut("node2").drbd.other_resource_config = resource(name, device, address);
             assert!(matches!(world.plan("node2", plan_config), StepOutcome::Actions(_)));
         }
+
         let mut world = StepFixture::new();
         world.facts_mut("node2").drbd.other_resource_config =
             resource("web", "/dev/drbd0", "10.0.0.1:7788");
@@ -1062,13 +1094,16 @@ mod tests {
                 .map(str::to_owned)
                 .collect()
         };
+
         assert_eq!(ids(&world, "node1"), ["on node1 {", "node-id 0;", "on node2 {", "node-id 1;"]);
         world.plan_and_apply("node1", plan_config);
         rename_master(&mut world, "node1", "zeta");
         assert_eq!(ids(&world, "zeta"), ["on node2 {", "node-id 1;", "on zeta {", "node-id 0;"]);
+
         // The peer was replaced and has a new address.
         world.node_mut("node2").address = "172.16.0.99".parse().unwrap();
         assert_eq!(ids(&world, "zeta"), ["on node2 {", "node-id 1;", "on zeta {", "node-id 0;"]);
+
         // Both have other names and addresses, as after a move to another site.
         for (node, name, was) in [("zeta", "b", 41), ("node2", "a", 42)] {
             rename_master(&mut world, node, name);
@@ -1100,6 +1135,7 @@ mod tests {
         world.facts_mut("node1").drbd.other_resource_config =
             format!("{other}resource mfs {{\n{}{}}}\n", host("node1", 2, 41), host("node2", 1, 42));
         world.options.adopting = true;
+
         let has = |world: &StepFixture, name: &str, id: u8| {
             let text =
                 render_outcome(&world.plan("node1", plan_config)).replace("\n    |     ", "\n");
@@ -1144,6 +1180,7 @@ mod tests {
             expect_refusal(&world.plan("node1", plan_config)).found,
             "port 7788 of node1 is used by nc (pid 4711)"
         );
+
         world.facts_mut("node1").network.listeners =
             vec![ListeningSocket { address: any, port: 7788, process: None, pid: None }];
         assert!(
@@ -1162,11 +1199,13 @@ mod tests {
             "/dev/vgdrbr/mfs has xfs, which does not belong to DRBD"
         );
         assert!(expect_refusal(&outcome).fix.contains("`mfsctl docs grow`"));
+
         world.facts_mut("node1").drbd.backing = BackingContent::Drbd;
         assert!(matches!(
             world.plan("node1", volume::plan_create_metadata),
             StepOutcome::Unchanged(_)
         ));
+
         for backing in [BackingContent::Absent, BackingContent::Blank] {
             world.facts_mut("node1").drbd.backing = backing;
             let outcome = world.plan("node1", volume::plan_create_metadata);
@@ -1193,6 +1232,7 @@ mod tests {
             change(&mut world);
             world.plan("node1", volume::plan_create_metadata)
         };
+
         let lost: [NamedChange; 5] = [
             ("its volume is not made yet", |_| {}),
             ("it is", |w| w.facts_mut("node1").drbd.backing = BackingContent::Blank),
@@ -1208,6 +1248,7 @@ mod tests {
                 w.add_metadata_volume("node2", 1 << 30, "-wi-------");
             }),
         ];
+
         for (what, change) in lost {
             let outcome = planned(change);
             assert!(
@@ -1216,6 +1257,7 @@ mod tests {
                 "{what}"
             );
         }
+
         let replaced: [NamedChange; 5] = [
             ("the other master had the votes, or this machine is new", |w| {
                 w.facts_mut("node1").ha_agent.holds_votes = false
@@ -1320,12 +1362,14 @@ mod tests {
                 planned_actions(&world.plan("node1", volume::plan_up))[0].title,
                 "bring up resource mfs"
             );
+
             world.facts_mut("node2").drbd = DrbdFacts::default();
             assert_eq!(
                 planned_actions(&world.plan("node1", volume::plan_up))[0].title,
                 "bring up resource mfs",
                 "a bare machine"
             );
+
             set_drbd_state(&mut world, "node2", STANDALONE_PRIMARY, Some(USED_GENERATION));
             assert!(matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)));
             // Its own disk was replaced while it was running.
@@ -1335,6 +1379,7 @@ mod tests {
                 matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)),
                 "its metadata could not be read"
             );
+
             world.facts_mut("node1").drbd.backing = BackingContent::Blank;
             assert_eq!(
                 planned_actions(&world.plan("node1", volume::plan_up))[0].title,
@@ -1377,11 +1422,13 @@ mod tests {
                 .unwrap()
                 .to_owned()
         };
+
         let one = written("one", 7788);
         assert!(
             are_resource_files_incompatible(&one, &written("other", 7788))
                 && are_resource_files_incompatible(&one, &written("one", 7789))
         );
+
         let moved = one.replace("172.16.0.41", "172.16.0.61");
         assert!(
             moved != one && !are_resource_files_incompatible(&one, &moved),
@@ -1428,6 +1475,7 @@ mod tests {
             BOTH_INCONSISTENT,
             [Some(FRESH_GENERATION), Some(FRESH_GENERATION)]
         )));
+
         for generations in [
             [Some(FRESH_GENERATION), Some(USED_GENERATION)],
             [Some(USED_GENERATION), Some(FRESH_GENERATION)],
@@ -1443,6 +1491,7 @@ mod tests {
             // A restore needs a volume that can be mounted.
             assert!(refusal.fix.contains("`mfsctl docs lost disk`"), "{}", refusal.fix);
         }
+
         // A new disk next to a disk with data: DRBD copies the data without being forced.
         let world = pair_in_states(
             SYNC_TARGET,
@@ -1450,16 +1499,19 @@ mod tests {
             [Some(FRESH_GENERATION), Some(USED_GENERATION)],
         );
         assert!(!forced(&world));
+
         let outcome = world.plan("node1", sync::plan_initial_sync);
         assert_eq!(planned_actions(&outcome)[0].title, "wait until this side has the newest data");
         let mut unknown = StepFixture::new();
         unknown.state.insert("node2".to_owned(), Err("unreachable".to_owned()));
+
         let outcome = unknown.plan("node1", sync::plan_initial_sync);
         assert!(expect_refusal(&outcome).found.contains("the state of node2 is not known"));
         assert!(
             expect_refusal(&outcome).fix.contains("`mfsctl provision --limit NODE`"),
             "a new chunkserver need not wait for it"
         );
+
         let mut down = StepFixture::new();
         down.facts_mut("node2").drbd.backing = BackingContent::Drbd;
         assert!(!forced(&down), "metadata whose generation nobody could read");
@@ -1490,10 +1542,12 @@ mod tests {
         let target = "cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----";
         let world = pair_in_states(source, target, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
         assert!(matches!(world.plan("node1", sync::plan_initial_sync), StepOutcome::Unchanged(_)));
+
         let waits =
             |world: &StepFixture| sync::wait_until_standby_synced(&world.view("node2")).is_some();
         assert!(waits(&world) && waits(&StepFixture::new()));
         assert!(!waits(&pair_in_states(SYNCED[0], SYNCED[1], [None, None])));
+
         // The source has rebooted, so no side is Primary. It is promoted again at once.
         let source = source.replace("Primary", "Secondary");
         let target = target.replace("Primary", "Secondary");
@@ -1507,6 +1561,7 @@ mod tests {
             guard_passes(sync::MAY_PROMOTE_CHECK, &source, USED_GENERATION)
                 && !guard_passes(sync::MAY_PROMOTE_CHECK, &target, FRESH_GENERATION)
         );
+
         let is =
             |states: &str, state: &str| guard_passes(&sync::poll_state_script(states), state, "");
         assert!(
@@ -1531,6 +1586,7 @@ mod tests {
         ] {
             assert_eq!(ended(sync::IN_SYNC_STATES, state), Some(3), "{state}");
         }
+
         assert_eq!(
             ended(
                 sync::UP_TO_DATE_STATES,
@@ -1587,6 +1643,7 @@ mod tests {
         ] {
             assert!(!guard_passes(sync::BOTH_EMPTY_CHECK, state, FRESH_GENERATION), "{state}");
         }
+
         assert!(guard_passes(&sync::poll_state_script(sync::IN_SYNC_STATES), SYNCED[0], ""));
         assert!(guard_passes(sync::MAY_PROMOTE_CHECK, BOTH_SECONDARY, ""));
         for unit in [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_UNIT] {
@@ -1602,6 +1659,7 @@ mod tests {
                 "{unit} runs"
             );
         }
+
         assert!(!guard_passes(sync::MAY_PROMOTE_CHECK, SYNCED[1], ""));
         assert!(!guard_passes(
             sync::MAY_PROMOTE_CHECK,
@@ -1672,12 +1730,14 @@ mod tests {
             "{}",
             plan(&world)
         );
+
         world.options.overwrite.insert("node1:/dev/vgdrbr/mfs".into());
         assert!(
             plan(&world).starts_with("- ERASE /dev/vgdrbr/mfs, which has raw data"),
             "{}",
             plan(&world)
         );
+
         world
             .device_probe_mut("node1", "/dev/vgdrbr/mfs")
             .users

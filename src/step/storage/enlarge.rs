@@ -124,6 +124,7 @@ pub fn resize_physical_volume_actions(sizes: &VolumeSizes, extent_size: u64) -> 
                 ["partx", "-u", &partition.disk],
             ));
         }
+
         let title = format!(
             "resize physical volume {path} from {} to {}",
             format_size(physical_volume.first_extent_offset + physical_volume.extent_bytes),
@@ -165,6 +166,7 @@ fn enlarge_partition_action(
         let argv = ["sfdisk", "--quiet", "--no-reread", "--no-tell-kernel", "-N", number, disk];
         HostAction::run(title, argv).with_stdin(format!("size={}\n", bytes / sector))
     };
+
     // A power cut during the write may damage the table, so this never runs on both masters at the
     // same time.
     action

@@ -100,12 +100,14 @@ fn plan_mount_point(view: &StepView) -> StepOutcome {
         } else {
             format!("unmount it, or choose a mount_point other than {path}")
         };
+
         let device = &view.cluster.drbd.device;
         return StepOutcome::refused(
             format!("{} is mounted at {path} on {}, not {device}", mounted.source, view.node.name),
             fix,
         );
     }
+
     let disks = view.node.disks.iter().map(|d| d.path.as_str());
     let mounts = view.node.mounts.iter().filter(|m| m.present).map(|m| m.path.as_str());
     if let Some(other) = find_volume_collision(path, disks, mounts) {
@@ -114,6 +116,7 @@ fn plan_mount_point(view: &StepView) -> StepOutcome {
             "use another directory, or set masters.mount_point",
         );
     }
+
     // Files that the kernel's NFS server has open belong to no process that the HA agent could end.
     // A cluster that already has the HA agent is not refused.
     if let Some(file) = view
@@ -135,6 +138,7 @@ fn plan_mount_point(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     StepOutcome::from_result(
         ensure_mount_directory(view, path),
         format!("{path} exists and is empty"),
@@ -172,6 +176,7 @@ fn ensure_mount_directory(view: &StepView, path: &str) -> Result<Option<HostActi
                     ),
                 });
             }
+
             let has_expected_permissions =
                 meta.mode == 0o755 && meta.owner == "root" && meta.group == "root";
             Ok(if has_expected_permissions { None } else { Some(make()) })
@@ -196,6 +201,7 @@ fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
     if !view.is_active() {
         return StepOutcome::Unchanged("created and mounted on the active master only".to_owned());
     }
+
     let probe = view.facts.blocks.scans.get(device);
     let fs = probe.and_then(DeviceScan::signature_type);
     let clear_command = format!("dd if=/dev/zero of={device} bs=1M count=1 conv=fsync");
@@ -209,6 +215,7 @@ fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     if let Some(other) = fs.filter(|fs| *fs != "xfs") {
         return StepOutcome::refused(
             format!("{device} has another type of file system ({other})"),
@@ -218,6 +225,7 @@ fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
             ),
         );
     }
+
     let mut actions = Vec::new();
     // Blocks are not discarded (-K): DRBD discards in pieces of 4 MiB, each sent to the peer and
     // recorded on disk, and the initial sync writes every block of the peer anyway. mkfs.xfs itself
@@ -238,6 +246,7 @@ fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
         .with_impact(ActionImpact::Formats)
         .with_timeout(DRBD_MKFS_TIMEOUT)
     };
+
     if fs.is_none() {
         let make =
             make(format!("create the XFS file system on {device}"), &[], FormatCheck::UsersAndData);
@@ -253,6 +262,7 @@ fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
         }
         return StepOutcome::Actions(actions);
     }
+
     if fs.is_some() {
         let make = make(
             format!("create the XFS file system on {device} again"),
@@ -264,6 +274,7 @@ fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
             ["sh", "-c", INTERRUPTED_MKFS_CHECK, "mfsctl-half-made", device, METADATA_LABEL],
         ));
     }
+
     let guard = ["sh", "-c", READY_TO_MOUNT_CHECK, "mfsctl-ready", device, "xfs", path];
     let mount = HostAction::run(
         format!("mount {device} at {path}"),
@@ -338,6 +349,7 @@ fn prepare_chunk_disk(
         {
             return Ok((actions, None));
         }
+
         let name = &view.node.name;
         if mounted.source.starts_with("/dev/") && blocks.device(&mounted.source).is_none() {
             return Err(StepRefusal {
@@ -351,6 +363,7 @@ fn prepare_chunk_disk(
                 ),
             });
         }
+
         return Err(StepRefusal {
             found: format!("{} is mounted at {path} on {name}, not {volume}", mounted.source),
             fix: if managed_fstab_source(view, path) == Some(format!("LABEL={label}")) {
@@ -363,6 +376,7 @@ fn prepare_chunk_disk(
             },
         });
     }
+
     let probe = match &chunk.lvm {
         None => Some(disk::require_writable_device(view, device, "chunkservers.disks")?),
         Some((vg, lv)) => {
@@ -375,6 +389,7 @@ fn prepare_chunk_disk(
                 lv,
                 size: None,
             };
+
             actions.extend(lvm::ensure_logical_volume(
                 view,
                 &storage,
@@ -386,6 +401,7 @@ fn prepare_chunk_disk(
             view.facts.blocks.scans.get(&volume)
         }
     };
+
     let has_own_label =
         probe.is_some_and(|p| p.signature_type() == Some(fs) && p.label() == Some(label.as_str()));
     let adopted = probe.is_some_and(|p| is_adopted_filesystem(view, p, path));
@@ -398,6 +414,7 @@ fn prepare_chunk_disk(
         .with_impact(ActionImpact::Formats)
         .with_timeout(MKFS_TIMEOUT)
     };
+
     if has_own_label && fs == "xfs" {
         let make = make_xfs(
             format!("create the XFS file system on {volume} again"),
@@ -422,6 +439,7 @@ fn prepare_chunk_disk(
                 && matches!(p.signature_type(), Some("xfs" | "ext4"))
                 && disk::device_users(view, &p.path).is_empty()
         };
+
         let keep_advice = probe.filter(is_reusable).map_or_else(String::new, |_| {
             format!(
                 "if you need the chunks on it, run `mkdir -p {path} && mount {volume} {path}` on \
@@ -445,11 +463,13 @@ fn prepare_chunk_disk(
                 disk::erase_disk_if_allowed(view, &volume, probe).map_err(with_keep_advice)?,
             );
         }
+
         // The name alone does not identify the disk to the operator, so the title includes its
         // size.
         let size = probe
             .filter(|p| p.sectors > 0)
             .map_or_else(String::new, |p| format!(" ({})", disk::format_size(p.sectors * 512)));
+
         // mke2fs before 1.43 prompts before it uses a whole disk. With a single -F it still refuses
         // a device that is mounted or in use.
         let ext4 = disk::checked_format_command(
@@ -469,6 +489,7 @@ fn prepare_chunk_disk(
                 FormatCheck::Nothing,
             ),
         };
+
         let mut guard = disk::empty_device_guard(&volume);
         guard[2] = format!("{}\n{BOUNDED_FUNCTION}{UNIQUE_LABEL_CHECK}", guard[2]);
         guard.push(label.clone());
@@ -477,6 +498,7 @@ fn prepare_chunk_disk(
             guard,
         ));
     }
+
     actions.extend(ensure_mount_directory(view, path)?);
     let mount =
         HostAction::run(format!("mount {path}"), ["sh", "-c", MOUNT_SCRIPT, "mfsctl-mount", path]);
@@ -538,6 +560,7 @@ fn refuse_unmounted_foreign_entry(
     else {
         return Ok(());
     };
+
     Err(StepRefusal {
         found: format!(
             "{path} on {} is not mounted; line {line} of {FSTAB} mounts {source} there, which has \
@@ -567,10 +590,12 @@ fn refuse_volume_of_other_directory(
         .flat_map(|n| n.disks.iter().map(move |disk| (&n.name, &disk.path)));
     let owner = all_directories
         .find(|(name, path)| found_label == Some(chunk_disk_label(name, path).as_str()));
+
     let Some((name, path)) = owner.filter(|_| !view.options.overwrite.contains(&overwrite_key))
     else {
         return Ok(());
     };
+
     Err(StepRefusal {
         found: format!("{volume} on {node} has the chunks of {path} on {name}"),
         fix: format!(
@@ -598,6 +623,7 @@ fn chunk_fstab_entry(view: &StepView, chunk: &ChunkDisk) -> Option<FstabEntry> {
     let Some(volume) = chunk_volume_path(chunk) else {
         return fstab::find_managed_entry(text, path).filter(|_| !has_foreign_entry);
     };
+
     if mounted.is_some() && has_foreign_entry {
         return None;
     }
@@ -608,6 +634,7 @@ fn chunk_fstab_entry(view: &StepView, chunk: &ChunkDisk) -> Option<FstabEntry> {
     });
     let uuid_source =
         preexisting.and_then(|p| p.tags.get("UUID")).map(|uuid| format!("UUID={uuid}"));
+
     // A disk that is unreadable or was removed may come back, and then only its existing line
     // identifies it.
     let current_source = || {
@@ -738,6 +765,7 @@ mod tests {
             world.cluster.mount_point = volume.into();
             render_outcome(&world.plan("node1", plan_mount_point))
         };
+
         for (volume, other) in [
             ("/srv/chunks", "/srv/chunks/a"),
             ("/srv/mfs", "/srv/mfs"),
@@ -751,6 +779,7 @@ mod tests {
                 "{rendered}"
             );
         }
+
         // The metadata volume's mount point may be on a chunk disk.
         for volume in ["/srv/chunks/a/drbd", "/srv/mfs2"] {
             assert!(!planned(volume).contains("collides"));
@@ -816,11 +845,13 @@ mod tests {
         assert!(
             !render_outcome(&world.plan("node1", plan_metadata_filesystem)).contains("mfsctl-mkfs")
         );
+
         world.facts_mut("node2").system.os.version = "11".into();
         assert!(
             render_outcome(&world.plan("node1", plan_metadata_filesystem))
                 .contains("mfsctl-mkfs -q -K -s size=4096 -L mfs-metadata /dev/drbd0")
         );
+
         // Each pattern matches the options that one generation of mkfs.xfs rejects.
         for (refused, made) in [
             ("none", "-c options=/usr/share/xfsprogs/mkfs/lts_4.19.conf -q /dev/x\n"),
@@ -860,6 +891,7 @@ mod tests {
                 .unwrap()
                 .success()
         };
+
         assert!(half_made(b"XFSB", b"mfs-metadata", 1));
         assert!(!half_made(b"XFSB", b"mfs-metadata", 0), "a whole one");
         assert!(
@@ -927,6 +959,7 @@ mod tests {
         let first = plan_chunks(&world, "node3");
         insta::assert_snapshot!(render_outcome_briefly(&first));
         world.apply_writes("node3", &first);
+
         // The run was interrupted after mkfs and the fstab line.
         let label = chunk_disk_label("node3", "/mnt/mfs1");
         world.set_blkid_tags(
@@ -935,6 +968,7 @@ mod tests {
             &[("TYPE", "xfs"), ("LABEL", &label), ("UUID", "1-2")],
         );
         world.set_directory("node3", "/mnt/mfs1", 0o755);
+
         let second = plan_chunks(&world, "node3");
         let left = action_titles(&second);
         assert_eq!(left, ["create the XFS file system on /dev/ubdb again", "mount /mnt/mfs1"]);
@@ -942,6 +976,7 @@ mod tests {
             planned_actions(&second)[0].guards.first().unwrap().description,
             "the first attempt was interrupted"
         );
+
         world.add_mount("node3", "/dev/ubdb", "/mnt/mfs1", "xfs");
         assert_eq!(plan_chunks(&world, "node3"), StepOutcome::Unchanged("all mounted".into()));
     }
@@ -961,6 +996,7 @@ mod tests {
             assert_eq!(out.status.success(), out.stdout.is_empty());
             String::from_utf8(out.stdout).unwrap()
         };
+
         assert_eq!(guard_output("echo mfs-1"), "");
         std::os::unix::fs::symlink("/dev/null", dir.path().join("mfs-1")).unwrap();
         assert!(
@@ -988,11 +1024,13 @@ mod tests {
                 .contains("After=mnt-mfs1.mount"),
             "nofail mounts nothing in time"
         );
+
         world.facts_mut("node3").mounts.mounted.clear();
         assert!(
             render_outcome(&world.plan("node3", step_planner("chunk-disks")))
                 .contains("/mnt/mfs1 is not mounted, though /etc/fstab names")
         );
+
         // The administrator has added a line for the same mount point.
         let text = world.facts_mut("node3").files.content(FSTAB).unwrap().to_owned()
             + "/dev/ubdb /mnt/mfs1 xfs defaults 0 0\n";
@@ -1033,26 +1071,31 @@ mod tests {
         world.set_blkid_tags("node3", "/dev/ubdb", &[("TYPE", "ext4"), ("LABEL", "photos")]);
         insta::assert_snapshot!(render_outcome(&plan_chunks(&world, "node3")));
         world.options.overwrite.insert("node3:/dev/ubdb".into());
+
         let outcome = render_outcome(&plan_chunks(&world, "node3"));
         assert!(outcome.contains("wipefs -a /dev/ubdb") && outcome.contains("mkfs.xfs"));
         // A disk that mfsctl formatted on another node counts as data too.
         let mut world = chunkserver_fixture();
         let moved = chunk_disk_label("node4", "/mnt/mfs1");
         world.set_blkid_tags("node3", "/dev/ubdb", &[("TYPE", "xfs"), ("LABEL", &moved)]);
+
         let refused = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             refused.starts_with("refused: /dev/ubdb on node3 has the chunks of /mnt/mfs1 on node4"),
             "{refused}"
         );
         assert!(refused.contains("`mkdir -p /mnt/mfs1 && mount /dev/ubdb /mnt/mfs1`"), "{refused}");
+
         world.add_mount("node3", "/dev/ubdb", "/mnt/mfs2", "xfs");
         assert!(
             !render_outcome(&plan_chunks(&world, "node3")).contains("mkdir"),
             "it is not moved, but named otherwise than before"
         );
+
         world.facts_mut("node3").mounts.mounted.clear();
         world.options.overwrite.insert("node3:/dev/ubdb".into());
         assert!(render_outcome(&plan_chunks(&world, "node3")).contains("wipefs -a /dev/ubdb"));
+
         // The disks were kept through a reinstallation, and now appear in a different order.
         let mut world = chunkserver_fixture();
         let second =
@@ -1063,6 +1106,7 @@ mod tests {
             "/dev/ubdb",
             &[("TYPE", "xfs"), ("LABEL", &chunk_disk_label("node3", "/mnt/mfs2"))],
         );
+
         let refused = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             refused.contains(
@@ -1079,6 +1123,7 @@ mod tests {
         for node in ["node3", "node4"] {
             world.device_probe_mut(node, "/dev/ubdb").wwid = Some("naa.600a1".into());
         }
+
         let refused = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             refused.starts_with(
@@ -1086,6 +1131,7 @@ mod tests {
             ),
             "{refused}"
         );
+
         world.set_blkid_tags(
             "node3",
             "/dev/ubdb",
@@ -1103,6 +1149,7 @@ mod tests {
         let first = plan_chunks(&world, "node3");
         world.apply_writes("node3", &first);
         world.add_mount("node3", "/dev/ubdc", "/mnt/mfs1", "xfs");
+
         // A disk that was pulled out and put back has a new name, while the old name is still
         // mounted.
         let refused = render_outcome(&plan_chunks(&world, "node3"));
@@ -1110,6 +1157,7 @@ mod tests {
             refused.contains("was removed") && refused.contains("`umount -l /mnt/mfs1;"),
             "{refused}"
         );
+
         let renamed = BlockDevice {
             kname: "ubdc".into(),
             name: "ubdc".into(),
@@ -1117,6 +1165,7 @@ mod tests {
             ..Default::default()
         };
         world.facts_mut("node3").blocks.devices.push(renamed);
+
         let refused = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             refused.contains("/dev/disk/by-id")
@@ -1141,6 +1190,7 @@ mod tests {
             outcome.contains("| UUID=77-88 /mnt/mfs1 ext4 ") && !outcome.contains("mkfs"),
             "{outcome}"
         );
+
         world.apply_writes("node3", &adopted);
         // The disk has errors and disappears for a while.
         let probe = world.facts_mut("node3").blocks.scans.remove("/dev/ubdb").unwrap();
@@ -1148,15 +1198,18 @@ mod tests {
             !render_outcome(&plan_chunks(&world, "node3")).contains("LABEL="),
             "its line is kept"
         );
+
         world.facts_mut("node3").blocks.scans.insert("/dev/ubdb".into(), probe);
         // The disk appeared late during a boot. The plan only mounts it.
         let mounts = std::mem::take(&mut world.facts_mut("node3").mounts.mounted);
         world.set_directory("node3", "/mnt/mfs1", 0o755);
         assert_eq!(action_titles(&plan_chunks(&world, "node3")), ["mount /mnt/mfs1"]);
+
         world.facts_mut("node3").mounts.mounted = mounts;
         world.set_file("node3", FSTAB, "/dev/ubdb /mnt/mfs1 ext4 defaults 0 0\n", 0o644);
         assert!(matches!(plan_chunks(&world, "node3"), StepOutcome::Unchanged(_)));
         world.facts_mut("node3").mounts.mounted.clear();
+
         let refused = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             refused.contains("run `mount /mnt/mfs1` on the node")
@@ -1173,6 +1226,7 @@ mod tests {
             render_outcome(&plan_chunks(&world, "node3"))
                 .contains("/dev/sdz1 is mounted at /mnt/mfs1")
         );
+
         let mut world = chunkserver_fixture();
         world.set_directory("node3", "/mnt/mfs1", 0o755);
         world
@@ -1198,12 +1252,14 @@ mod tests {
             "create the ext4 file system on /dev/vg-chunks/c1",
         ];
         assert_eq!(action_titles(&outcome)[..3], made);
+
         let plan = render_outcome(&outcome);
         assert!(
             plan.contains(" mkfs.ext4 -q -F -m 0 -L mfs-c49d7cf3 /dev/vg-chunks/c1\n"),
             "{plan}"
         );
         assert!(plan.contains("    | LABEL=mfs-c49d7cf3 /mnt/mfs1 ext4 noatime,"), "{plan}");
+
         world.set_blkid_tags("node3", "/dev/vg-chunks/c1", &[("TYPE", "xfs")]);
         world.device_probe_mut("node3", "/dev/vg-chunks/c1").path = "/dev/dm-0".into();
         let blocks = &mut world.facts_mut("node3").blocks;
@@ -1219,6 +1275,7 @@ mod tests {
             size: 1,
             attributes: "-wi-a-----".into(),
         });
+
         let name = "vg--chunks-c1".into();
         let parent = "ubdb".into();
         blocks.devices.push(BlockDevice {
@@ -1232,6 +1289,7 @@ mod tests {
             render_outcome(&plan_chunks(&world, "node3"))
                 .contains("--overwrite node3:/dev/vg-chunks/c1")
         );
+
         world.add_mount("node3", "/dev/mapper/vg--chunks-c1", "/mnt/mfs1", "ext4");
         assert!(!render_outcome(&plan_chunks(&world, "node3")).contains("mkfs"));
     }
@@ -1254,6 +1312,7 @@ mod tests {
             ChunkDisk { lvm: Some(("vgchunks".into(), "c2".into())), ..second.clone() },
         ];
         world.device_probe_mut("node3", "/dev/ubdc").sectors = (3 << 30) / 512;
+
         let rendered = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             rendered.contains(
@@ -1261,11 +1320,13 @@ mod tests {
             ),
             "{rendered}"
         );
+
         world.node_mut("node3").disks[1].lvm = Some(("vgchunks2".into(), "c2".into()));
         assert!(
             render_outcome(&plan_chunks(&world, "node3"))
                 .contains("create volume group vgchunks2 on /dev/ubdc")
         );
+
         // An earlier run created the group on the first disk.
         world.node_mut("node3").disks[1] = second;
         let blocks = &mut world.facts_mut("node3").blocks;
@@ -1275,6 +1336,7 @@ mod tests {
             ..VolumeGroup::default()
         });
         blocks.pvs.push(PhysicalVolume { path: "/dev/ubdb".into(), vg: "vgchunks".into() });
+
         let rendered = render_outcome(&plan_chunks(&world, "node3"));
         assert!(
             rendered.contains("not on /dev/ubdc")

@@ -133,6 +133,7 @@ pub fn compute_target_size(
         inventory_size = inventory_size.max(storage.size);
         capacities.push((&view.node.name, volume, capacity + gain));
     }
+
     let smallest_capacity = capacities.iter().map(|r| r.2).min().unwrap_or(0);
     let max_size = smallest_capacity / granularity * granularity;
     let inventory = inventory_size.map(|bytes| bytes.next_multiple_of(granularity));
@@ -145,6 +146,7 @@ pub fn compute_target_size(
         }
         (None, _) => max_size.max(largest_volume),
     };
+
     if target < largest_volume {
         let size_source =
             if request.size.is_some() { "--size" } else { "masters.size of the inventory" };
@@ -159,6 +161,7 @@ pub fn compute_target_size(
                 .to_owned(),
         });
     }
+
     if let Some((node, volume, capacity)) = capacities.iter().find(|r| r.2 < target) {
         let sizes: Vec<String> = capacities
             .iter()
@@ -171,11 +174,13 @@ pub fn compute_target_size(
             sizes.join(", "),
             format_size(target - (*capacity).max(*volume))
         );
+
         for unused in
             sizes_by_node.get(*node).map(enlarge::describe_unusable_space).unwrap_or_default()
         {
             found += &format!("; {unused}");
         }
+
         let fix = "choose a smaller size, enlarge the disks of both masters, or add one to each \
                    with --disk: `mfsctl docs grow`";
         return Err(StepRefusal { found, fix: fix.to_owned() });
@@ -285,6 +290,7 @@ fn plan_extend_volume(view: &StepView) -> StepOutcome {
             "run `mfsctl provision` first",
         );
     };
+
     if lv.size >= growth.target_bytes {
         return StepOutcome::Unchanged(format!("{path} has {}", format_size(lv.size)));
     }
@@ -389,11 +395,13 @@ fn plan_grow_filesystem(view: &StepView) -> StepOutcome {
     if filled && are_both_volumes_grown(view, growth) && is_drbd_device_grown(view, growth) {
         return StepOutcome::Unchanged(format!("the file system uses all of {device}"));
     }
+
     let grow = HostAction::run(
         format!("make the file system at {path} use all of {device}"),
         ["xfs_growfs", "-d", path],
     );
     let mounted = ["sh", "-c", XFS_MOUNTED_CHECK, "mfsctl-mounted", device, path];
+
     // The wait comes last: on a full volume mfsmaster cannot write its changes until there is free
     // space, and the resync may take an hour.
     let wait = wait_until_in_sync(view.cluster, "synchronise the new part");
@@ -493,11 +501,13 @@ mod tests {
         assert!(
             target_mib(&small, &request_for_mib(508)).unwrap_err().contains("XFS cannot shrink")
         );
+
         let short = target_mib(&small, &request_for_mib(772)).unwrap_err();
         assert!(
             short.contains("node1 has space for 768.0 MiB") && short.contains("4.0 MiB more"),
             "{short}"
         );
+
         let mut lacking = pair_with_volumes(512, 512, 256);
         lacking.facts_mut("node2").blocks.vgs[0].free = 0;
         assert!(
@@ -506,10 +516,12 @@ mod tests {
                 .contains("node2 has space for 512.0 MiB")
         );
         assert_eq!(target_mib(&lacking, &GrowRequest::default()), Ok(512), "all there is on both");
+
         let mut sized = pair_with_volumes(512, 512, 256);
         for node in ["node1", "node2"] {
             sized.node_mut(node).storage.as_mut().unwrap().size = Some(512 * MIB);
         }
+
         assert_eq!(target_mib(&sized, &GrowRequest::default()), Ok(512), "as the inventory says");
         assert_eq!(
             target_mib(&sized, &GrowRequest { use_all_space: true, ..GrowRequest::default() }),
@@ -527,12 +539,14 @@ mod tests {
                 .unwrap_err()
                 .contains("cannot be made smaller")
         );
+
         set_confirmed_growth(
             &mut world,
             640,
             &[("node1", 640, 512, Some(512)), ("node2", 512, 512, None)],
         );
         assert!(matches!(world.plan("node1", plan_extend_volume), StepOutcome::Unchanged(_)));
+
         let plan = render_outcome(&world.plan("node2", plan_extend_volume));
         assert!(
             plan.starts_with(
@@ -566,6 +580,7 @@ mod tests {
             &[("node1", 640, 640, Some(512)), ("node2", 640, 640, None)],
         );
         assert!(matches!(world.plan("node1", plan_resize_drbd), StepOutcome::Unchanged(_)));
+
         insta::assert_snapshot!(
             "filesystem",
             render_outcome_briefly(&world.plan("node1", plan_grow_filesystem))
@@ -607,6 +622,7 @@ mod tests {
         let disks = ["node1", "node2"].map(|n| (n.to_owned(), "/dev/ubdc".to_owned()));
         let request = GrowRequest { disks: disks.into(), ..GrowRequest::default() };
         assert!(target_mib(&world, &request).unwrap_err().contains("no block device /dev/ubdc"));
+
         for node in ["node1", "node2"] {
             world.device_probe_mut(node, "/dev/ubdc").sectors = (256 * MIB) / 512;
         }
@@ -615,11 +631,13 @@ mod tests {
             Ok(512 + 252),
             "two MiB for the table, one for LVM, whole extents"
         );
+
         world.options.volume_growth = Some(VolumeGrowth {
             target_bytes: 764 * MIB,
             disks: request.disks.clone(),
             ..VolumeGrowth::default()
         });
+
         let plan = render_outcome(&world.plan("node1", plan_add_disk));
         assert!(
             plan.starts_with(
@@ -633,12 +651,14 @@ mod tests {
             ),
             "{plan}"
         );
+
         world.set_blkid_tags("node1", "/dev/ubdc", &[("TYPE", "ext4")]);
         let refused = render_outcome(&world.plan("node1", plan_add_disk));
         assert!(
             refused.contains("not empty") && refused.contains("add `--overwrite node1:/dev/ubdc`"),
             "{refused}"
         );
+
         world.options.overwrite.insert("node1:/dev/ubdc".into());
         assert!(
             render_outcome(&world.plan("node1", plan_add_disk))
@@ -678,6 +698,7 @@ mod tests {
             tool: PartitionTool::Sfdisk,
             kind: GPT_LVM.into(),
         };
+
         let below = PhysicalVolumeSize {
             path: "/dev/ubdb1".into(),
             extent_bytes: 1020 * MIB,
@@ -709,6 +730,7 @@ mod tests {
             "two MiB for the table, one for LVM, whole extents"
         );
         assert_eq!(target_mib_with_sizes(&world, &request_for_mib(1100), &layers), Ok(1100));
+
         let (world, layers) =
             pair_with_enlarged_disks(sizes_on_enlarged_disk(2048), sizes_on_enlarged_disk(1024));
         assert_eq!(target_mib_with_sizes(&world, &GrowRequest::default(), &layers), Ok(1020));
@@ -728,6 +750,7 @@ mod tests {
             sizes: layers,
             ..VolumeGrowth::default()
         });
+
         let outcome = world.plan("node1", plan_use_enlarged_disks);
         let resize = "resize physical volume /dev/ubdb1 from 1021.0 MiB to 2.0 GiB";
         let kernel = "tell the kernel the new size of /dev/ubdb1";
@@ -736,12 +759,14 @@ mod tests {
             ["enlarge partition /dev/ubdb1 from 1022.0 MiB to 2.0 GiB", kernel, resize]
         );
         assert!(planned_actions(&outcome)[0].is_serialized(), "one table at a time");
+
         let run = planned_actions(&outcome)[0].command().unwrap();
         assert_eq!(
             run.argv.join(" "),
             "sfdisk --quiet --no-reread --no-tell-kernel -N 1 /dev/ubdb"
         );
         assert_eq!(run.stdin, b"size=4190208\n", "2046 MiB");
+
         let below = |world: &mut StepFixture, change: fn(&mut PhysicalVolumeSize)| {
             change(
                 &mut world
@@ -755,15 +780,18 @@ mod tests {
                     .physical_volumes[0],
             );
         };
+
         below(&mut world, |below| below.partition.as_mut().unwrap().tool = PartitionTool::Parted);
         let plan = render_outcome(&world.plan("node1", plan_use_enlarged_disks));
         assert!(
             plan.contains("mfsctl-resize /dev/ubdb 1 4192255s") && !plan.contains("sfdisk"),
             "{plan}"
         );
+
         // Interrupted after the kernel learnt the partition's new size.
         below(&mut world, |below| below.device_bytes = 2046 * MIB);
         assert_eq!(action_titles(&world.plan("node1", plan_use_enlarged_disks)), [resize]);
+
         // Interrupted after the physical volume was resized.
         world.facts_mut("node1").blocks.vgs[0].free = 1024 * MIB;
         assert!(matches!(world.plan("node1", plan_use_enlarged_disks), StepOutcome::Unchanged(_)));
@@ -778,6 +806,7 @@ mod tests {
             partition: None,
             ..layers.physical_volumes[0].clone()
         };
+
         let (mut world, layers) = pair_with_enlarged_disks(layers.clone(), layers);
         assert_eq!(target_mib_with_sizes(&world, &GrowRequest::default(), &layers), Ok(2044));
         world.options.volume_growth = Some(VolumeGrowth {
@@ -785,6 +814,7 @@ mod tests {
             sizes: layers,
             ..VolumeGrowth::default()
         });
+
         let plan = render_outcome(&world.plan("node2", plan_use_enlarged_disks));
         assert!(
             plan.contains("run (120 s): pvresize /dev/ubdb\n") && plan.matches("\n- ").count() == 0,
@@ -833,6 +863,7 @@ mod tests {
                 ..min_drbd_device_bytes(&world.view("node1"), 516 * MIB))
                 .contains(&536_817_664)
         );
+
         world.facts_mut("node1").drbd.status.version = Some("9.2.15".into());
         assert!(
             512 * MIB - drbd_metadata_bytes(512 * MIB, 8)

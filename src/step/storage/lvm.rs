@@ -113,6 +113,7 @@ pub fn ensure_logical_volume(
     if blocks.logical_volume(vg, lv).is_none() {
         require_lvm_listing(view)?;
     }
+
     let mut actions = match blocks.volume_group(vg) {
         Some(group) => {
             check_existing_group(view, storage, group, setting)?;
@@ -137,6 +138,7 @@ pub fn ensure_logical_volume(
         }
         None => add_disk_to_group_actions(view, storage, setting)?,
     };
+
     match blocks.logical_volume(vg, lv) {
         Some(volume) if volume.is_active() => {}
         Some(_) => actions.push(HostAction::run(
@@ -220,6 +222,7 @@ pub fn extend_group_actions(
     if probes.get(disk).is_some_and(|probe| is_disk_in_group(view, &storage.vg, probe)) {
         return Ok(Vec::new());
     }
+
     require_lvm_listing(view)?;
     disk::refuse_shared_disk(view, disk)?;
     // LVM before 2.03.6 allows mixed sector sizes. XFS then gets errors from the new disk and
@@ -327,6 +330,7 @@ fn add_disk_to_group_actions(
             ),
         });
     }
+
     let is_partitioned = storage.layout == DiskLayout::Partition;
     let target =
         if is_partitioned { disk::partition_path(&probe.path, 1) } else { probe.path.clone() };
@@ -338,6 +342,7 @@ fn add_disk_to_group_actions(
                 .require(format!("{target} is not in use"), disk::unused_device_guard(&target)),
         ]);
     }
+
     let mut actions = Vec::new();
     if let Some(pv_device) = pv_device.filter(|pv_device| pv_device.is_empty()) {
         if is_partitioned
@@ -366,6 +371,7 @@ fn add_disk_to_group_actions(
             );
         }
     }
+
     let add_to_group = add_to_group_action(view, &storage.vg, &target, false);
     let guard = if is_partitioned {
         disk::new_partition_guard(&target)
@@ -442,6 +448,7 @@ fn create_partition_actions(view: &StepView, probe: &DeviceScan) -> [HostAction;
             .with_impact(ActionImpact::Formats)
             .with_stdin(table)
     };
+
     let path = disk::partition_path(disk, 1);
     // The kernel reads the table twice, the second time for udev, so the device may appear and
     // briefly vanish again.
@@ -481,11 +488,13 @@ fn check_existing_group(
                 .to_owned(),
         });
     }
+
     if storage.layout == DiskLayout::ExistingVg
         || blocks.scans.get(&storage.disk).is_some_and(|probe| is_disk_in_group(view, vg, probe))
     {
         return Ok(());
     }
+
     let paths: Vec<&str> =
         blocks.pvs.iter().filter(|p| p.vg == *vg).map(|p| p.path.as_str()).collect();
     // Another group is not suggested if this one has the volume, whose data would be left behind.
@@ -499,6 +508,7 @@ fn check_existing_group(
             (false, true) => ", or set layout: existing-vg to use the group as it is",
             (false, false) => "",
         };
+
     Err(StepRefusal {
         found: format!(
             "volume group {vg} exists on {}, not on {} as the inventory says",
@@ -612,6 +622,7 @@ fn matching_volume_size(
             fix: "set masters.size to 1GiB or more".to_owned(),
         });
     }
+
     let size = storage.size.map(|_| own_volume.bytes);
     let Some(peer_volume) = peer_volume else { return Ok(size) };
     if own_volume.bytes == peer_volume.bytes || (own_volume.exists && !peer_volume.exists) {
@@ -624,6 +635,7 @@ fn matching_volume_size(
     {
         return Ok(Some(peer_volume.bytes));
     }
+
     let describe = |volume: &PlannedVolumeSize| {
         format!(
             "{} {}",
@@ -831,6 +843,7 @@ mod tests {
             "node1",
             partition_probe("/dev/ubdb1", &MFSCTL_PARTITION_TAGS[..1]),
         );
+
         let create = [
             "create volume group vgdrbr on /dev/ubdb1",
             "create logical volume vgdrbr/mfs over all free extents",
@@ -839,6 +852,7 @@ mod tests {
             titles(&world),
             ["set the type of /dev/ubdb1 to Linux LVM", create[0], create[1]]
         );
+
         world.device_probe_mut("node1", "/dev/ubdb").partitions[0] =
             partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS);
         assert_eq!(titles(&world), create);
@@ -847,6 +861,7 @@ mod tests {
             titles(&world),
             ["create volume group vgdrbr on /dev/ubdb1, a physical volume already", create[1]]
         );
+
         world.facts_mut("node1").blocks.pvs.clear();
         make_partition_a_physical_volume(&mut world, "node1", "vgdrbr");
         assert_eq!(titles(&world), [create[1]]);
@@ -896,6 +911,7 @@ mod tests {
         assert!(holding(&[("TYPE", "linux_raid_member")]).contains("a member of a software RAID"));
         assert!(holding(&[("TYPE", "swap")]).contains("swap space"));
         assert!(holding(&[("PTTYPE", "gpt")]).contains("a gpt partition table with 0 partitions"));
+
         for (tags, expected) in [
             (&[("TYPE", "ext4")][..], "a file system (ext4)"),
             // The type is Linux LVM, but mfsctl did not create the partition.
@@ -916,6 +932,7 @@ mod tests {
                 ": a gpt partition table with 1 partition; /dev/ubdb1: {expected}\n"
             )));
         }
+
         // A physical volume of another group, first with lvm2 installed and then without.
         let mut world = StepFixture::new();
         add_gpt_partition(
@@ -928,10 +945,12 @@ mod tests {
             rendered_refusal(&world, "node1")
                 .contains("/dev/ubdb1: an LVM physical volume of volume group vgroot\n")
         );
+
         world.facts_mut("node1").blocks.has_lvm_tools = false;
         world.facts_mut("node1").blocks.pvs.clear();
         world.facts_mut("node1").blocks.vgs.clear();
         assert!(rendered_refusal(&world, "node1").contains("lvm2 is not installed"));
+
         // Remains that only wipefs sees.
         let mut world = StepFixture::new();
         world.device_probe_mut("node1", "/dev/ubdb").signatures.push("gpt".into());
@@ -964,11 +983,13 @@ mod tests {
                 "{id} {version}: {refused}"
             );
         }
+
         world.facts_mut("node1").blocks.has_lvm_tools = false;
         assert!(
             rendered_refusal(&world, "node1")
                 .contains("to keep its volumes, install lvm2 there and run `vgchange -aay`")
         );
+
         world.facts_mut("node1").blocks.has_lvm_tools = true;
         make_partition_a_physical_volume(&mut world, "node1", "vgroot");
         assert!(!rendered_refusal(&world, "node1").contains("vgimportdevices"), "LVM knows it");
@@ -986,6 +1007,7 @@ mod tests {
             .unwrap()
             .mountpoint = "/srv".into();
         assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb is mounted at /srv"));
+
         let mut world = fixture_with_overwrite();
         world
             .facts_mut("node1")
@@ -996,6 +1018,7 @@ mod tests {
             .unwrap()
             .read_only = true;
         assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb is read-only"));
+
         let mut world = fixture_with_overwrite();
         add_gpt_partition(
             &mut world,
@@ -1003,22 +1026,26 @@ mod tests {
             partition_probe("/dev/ubdb1", &[("TYPE", "LVM2_member")]),
         );
         world.facts_mut("node1").blocks.devices.push(child_device("vgroot-data", "ubdb1", "lvm"));
+
         let refused = rendered_refusal(&world, "node1");
         assert!(
             refused.contains("vgroot-data (lvm) uses it")
                 && refused.contains("`lvchange -an /dev/mapper/vgroot-data`"),
             "{refused}"
         );
+
         world.facts_mut("node1").blocks.devices.push(child_device("drbd7", "vgroot-data", "disk"));
         assert!(!rendered_refusal(&world, "node1").contains("lvchange"), "somebody replicates it");
         let mut world = fixture_with_overwrite();
         world.facts_mut("node1").blocks.devices.push(child_device("md127", "ubdb", "raid1"));
+
         let refused = rendered_refusal(&world, "node1");
         assert!(
             refused.contains("md127 (raid1) uses it")
                 && refused.contains("`mdadm --stop /dev/md127`"),
             "{refused}"
         );
+
         world.facts_mut("node1").blocks.devices.last_mut().unwrap().mountpoint = "/srv".into();
         assert!(!rendered_refusal(&world, "node1").contains("mdadm"));
     }
@@ -1030,14 +1057,17 @@ mod tests {
         world.device_probe_mut("node1", "/dev/ubdb").wwid = Some("naa.600a1".into());
         world.device_probe_mut("node2", "/dev/ubdb").wwid = Some("naa.600a2".into());
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Actions(_)));
+
         world.device_probe_mut("node2", "/dev/ubdb").wwid = Some("naa.600a1".into());
         assert!(
             rendered_refusal(&world, "node1")
                 .contains("/dev/ubdb on node1 and /dev/ubdb on node2 are the same disk")
         );
+
         // The second node sees what the first one created on the disk.
         provision_volume(&mut world, "node2", 767 * EXTENT_BYTES);
         rendered_refusal(&world, "node2");
+
         // A master that is already configured is not refused.
         let resource = drbd_resource_file(&world.cluster);
         world.set_file("node2", &resource, "", 0o600);
@@ -1053,6 +1083,7 @@ mod tests {
         for node in ["node1", "node2"] {
             world.set_blkid_tags(node, "/dev/ubdb", &[("PTTYPE", "gpt"), ("PTUUID", "5d3f")]);
         }
+
         let refused = rendered_refusal(&world, "node2");
         assert!(
             refused.contains(
@@ -1061,6 +1092,7 @@ mod tests {
             "{refused}"
         );
         assert!(!refused.contains("ERASE"), "that would be the other one's data: {refused}");
+
         world.options.overwrite.insert("node2:/dev/ubdb".into());
         assert!(matches!(plan_for_node(&world, "node2"), StepOutcome::Actions(_)), "it is a copy");
     }
@@ -1119,6 +1151,7 @@ mod tests {
             "{refused}"
         );
         assert!(!refused.contains("another vg"), "the metadata are in this one: {refused}");
+
         world.node_mut("node1").storage.as_mut().unwrap().layout = DiskLayout::ExistingVg;
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
         world.facts_mut("node1").blocks.vgs[0].attributes = "wz-pn-".into();
@@ -1128,6 +1161,7 @@ mod tests {
                 && refused.contains("`mfsctl docs replace master disk`"),
             "{refused}"
         );
+
         world.facts_mut("node1").blocks.vgs.clear();
         assert!(rendered_refusal(&world, "node1").contains("there is no volume group vgdrbr"));
     }
@@ -1138,12 +1172,14 @@ mod tests {
         for node in ["node1", "node2"] {
             world.node_mut(node).storage.as_mut().unwrap().layout = DiskLayout::WholeDisk;
         }
+
         let plan = render_outcome(&plan_for_node(&world, "node1"));
         assert!(
             plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/ubdb\n")
                 && !plan.contains("sfdisk"),
             "{plan}"
         );
+
         world
             .facts_mut("node1")
             .blocks
@@ -1164,6 +1200,7 @@ mod tests {
         assert!(rendered_refusal(&world, "node2").starts_with(
             "refused: the volumes of both masters must be the same size: node2 would get 2.0 GiB"
         ));
+
         // An explicit size settles it, on both.
         for node in ["node1", "node2"] {
             world.node_mut(node).storage.as_mut().unwrap().size = Some(1_000_000_000);
@@ -1176,6 +1213,7 @@ mod tests {
                 render_outcome(&outcome)
             );
         }
+
         world.node_mut("node1").storage.as_mut().unwrap().size = Some(10 * GIB);
         assert!(rendered_refusal(&world, "node1").contains("has space for 3.0 GiB"));
     }
@@ -1190,6 +1228,7 @@ mod tests {
             "create logical volume vgdrbr/mfs of 512.0 MiB"
         );
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
+
         world.device_probe_mut("node2", "/dev/ubdb").sectors = (256 << 20) / 512;
         assert!(rendered_refusal(&world, "node2").contains("node2 would get 252.0 MiB"));
         // The old volume was grown onto a second disk: no smaller size helps, a group on two disks
@@ -1203,6 +1242,7 @@ mod tests {
                 "{refused}"
             );
         }
+
         add_physical_volume(&mut world, "node2", "/dev/ubdb", "vgdrbr", 512 << 20);
         assert_eq!(planned_actions(&plan_for_node(&world, "node2")).len(), 1);
     }
@@ -1213,6 +1253,7 @@ mod tests {
         provision_volume(&mut world, "node1", 512 << 20);
         world.device_probe_mut("node2", "/dev/ubdb").sector_size = 4096;
         assert!(matches!(plan_for_node(&world, "node2"), StepOutcome::Actions(_)));
+
         for (sector, fits) in [("4096", true), ("512", false)] {
             world.set_blkid_tags("node1", "/dev/drbd0", &[("TYPE", "xfs"), ("BLOCK_SIZE", sector)]);
             assert_eq!(
@@ -1222,6 +1263,7 @@ mod tests {
             );
             assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
         }
+
         assert!(rendered_refusal(&world, "node2").contains(
             "/dev/ubdb on node2 has sectors of 4096 bytes, the file system on node1 has 512"
         ));
@@ -1233,6 +1275,7 @@ mod tests {
         provision_volume(&mut world, "node1", 767 * EXTENT_BYTES);
         provision_volume(&mut world, "node2", 512 << 20);
         assert!(rendered_refusal(&world, "node1").contains("mfsctl grow --size"));
+
         for (size, fix) in [
             (GIB, "a volume cannot be made smaller"),
             (4 * GIB, "`mfsctl grow` extends the volumes"),
@@ -1282,6 +1325,7 @@ mod tests {
             });
             world
         };
+
         let mut world = mapped("/dev/dm-3");
         let plan = render_outcome(&plan_for_node(&world, "node1"));
         assert!(
@@ -1289,10 +1333,12 @@ mod tests {
                 && !plan.contains("sfdisk"),
             "{plan}"
         );
+
         // LVM reports the disk by its name under /dev/mapper.
         add_physical_volume(&mut world, "node1", "/dev/mapper/mpatha", "vgdrbr", 3_217_031_168);
         let outcome = plan_for_node(&world, "node1");
         assert_eq!(planned_actions(&outcome).len(), 1, "{}", render_outcome(&outcome));
+
         // The disk's old partitions keep it busy.
         let mut world = mapped("/dev/dm-3");
         world.set_blkid_tags("node1", "/dev/ubdb", &[("PTTYPE", "dos")]);
@@ -1303,11 +1349,13 @@ mod tests {
         assert!(
             rendered_refusal(&world, "node1").contains("a dos partition table with 1 partition\n")
         );
+
         world.options.overwrite.insert("node1:/dev/ubdb".into());
         assert_in_order(
             &render_outcome(&plan_for_node(&world, "node1")).lines().collect::<Vec<_>>(),
             &["dmsetup remove --retry mpatha-part1", "wipefs -a /dev/dm-3"],
         );
+
         // A single path of the multipath disk is refused.
         assert!(rendered_refusal(&mapped("/dev/ubdb"), "node1").contains("use /dev/mapper/mpatha"));
     }

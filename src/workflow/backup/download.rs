@@ -75,6 +75,7 @@ pub fn download_metadata(
             // After a second the changelog has been flushed, and a rotation is complete.
             thread::sleep(Duration::from_millis(1200));
         }
+
         let free_space =
             free_bytes.saturating_sub(usable.as_ref().map_or(0, |(_, copy)| copy.bytes));
         let attempted = store.begin_backup().map_err(|e| e.to_string()).and_then(|partial| {
@@ -100,6 +101,7 @@ pub fn download_metadata(
                 break;
             }
         };
+
         // A problem that recurs unchanged is not a race, so another attempt would not help.
         let settled = outcome.as_ref().is_ok_and(Vec::is_empty) || outcome == latest;
         latest = outcome;
@@ -107,6 +109,7 @@ pub fn download_metadata(
             break;
         }
     }
+
     let Some((partial, mut copy)) = usable else { return Err(latest.err().unwrap_or_default()) };
     copy.degraded.extend(
         latest.err().map(|reason| format!("an attempt to get a better copy failed: {reason}")),
@@ -128,6 +131,7 @@ fn attempt_download(
     else {
         return Ok(Err(explain_missing_metadata(&remote_dir, spec)));
     };
+
     let pinned = select_needed_files(pin_files(transport, &spec.dir)?, &best);
     let total = pinned.iter().map(|p| p.size).sum();
     if total > free_bytes {
@@ -136,6 +140,7 @@ fn attempt_download(
              delete old backups manually: --keep deletes them only after a new backup"
         ));
     }
+
     let mut done = 0;
     let mut written = Vec::new();
     for file in &pinned {
@@ -149,11 +154,13 @@ fn attempt_download(
         .map_err(|e| e.to_string())?;
         written.push((copy, path));
     }
+
     // A full network share may report the error only on the descriptor that wrote, and SMB cannot
     // sync a read-only one.
     for (copy, path) in written {
         copy.sync_all().map_err(|e| format!("{}: {e}", path.display()))?;
     }
+
     validate_and_trim_copy(spec, partial.path())
         .map_err(|e| format!("{}: {e}", partial.path().display()))
 }
@@ -208,6 +215,7 @@ fn select_needed_files(pinned: Vec<PinnedFile>, best: &RestoreCandidate) -> Vec<
             .map(|(_, n)| n)
             .max()
     };
+
     let is_needed = |name: &str| match number(name) {
         Some((family, n)) => n <= oldest(family).map_or(0, |n| n.saturating_add(1)),
         None => name == best.base || MetadataFileKind::from_name(name) == MetadataFileKind::Back(0),
@@ -318,6 +326,7 @@ mod tests {
             (203, 125, vec![])
         );
         assert_eq!(sorted_file_names(partial.path()), ["changelog.0.mfs", "metadata.mfs.back"]);
+
         for name in sorted_file_names(partial.path()) {
             assert_eq!(
                 fs::read(partial.path().join(&name)).unwrap(),
@@ -335,6 +344,7 @@ mod tests {
             (downloaded.best.next_version, sorted_file_names(partial.path()).len()),
             (123, 2)
         );
+
         let fixture = DownloadFixture::from_capture("ml2.crash2");
         let (partial, downloaded) = fixture.download_up_to(203);
         assert_eq!((downloaded.best.next_version, downloaded.degraded.len()), (203, 0));
@@ -348,6 +358,7 @@ mod tests {
                 .is_ok(),
             "the directory asked for counts"
         );
+
         let empty = DownloadFixture::from_capture("ml1.crash2");
         assert!(
             empty
@@ -363,6 +374,7 @@ mod tests {
         fixture.edit_source_file("changelog.0.mfs", |text| {
             text + &changelog_lines(203..=204) + "205: 17953"
         });
+
         let (partial, downloaded) = fixture.download_up_to(204);
         assert_eq!(
             (downloaded.best.next_version, downloaded.degraded, downloaded.best.torn),
@@ -456,6 +468,7 @@ mod tests {
                         .unwrap();
                 }
             };
+
             let mut hook: Option<Box<dyn FnOnce() + Send>> = Some(Box::new(rotate));
             let mut connections = 0;
             let mut connect = || {
@@ -471,6 +484,7 @@ mod tests {
                 &mut ignore_progress,
             )
             .unwrap();
+
             assert_eq!(
                 (downloaded.best.next_version, downloaded.degraded),
                 (203 + 50 * rotations, vec![]),
@@ -533,6 +547,7 @@ mod tests {
                 1,
             ),
         ];
+
         for (fault, defects) in faults {
             let fixture = DownloadFixture::from_capture("m1.crash2");
             let changelog = fs::read(fixture.source_file("changelog.0.mfs")).unwrap();
@@ -544,6 +559,7 @@ mod tests {
                     connect_locally()
                 }
             };
+
             let spec = DownloadSpec { min_version: Some(210), ..fixture.default_spec() };
             let (partial, copy) = download_metadata(
                 &mut connect,
@@ -553,6 +569,7 @@ mod tests {
                 &mut ignore_progress,
             )
             .unwrap();
+
             assert_eq!(
                 (copy.best.next_version, copy.degraded.len()),
                 (203, defects),
@@ -616,6 +633,7 @@ mod tests {
                 name: "metadata.mfs".into()
             }])
         );
+
         for wrong in [
             "",
             "x 1:2:metadata.mfs",

@@ -104,6 +104,7 @@ pub fn resolve_backup_source<'a>(
             (find_newest_metalogger(operation, id)?, BackupSourceRole::Metalogger)
         }
     };
+
     let dir = if role == BackupSourceRole::Master {
         operation.cluster.data_path()
     } else {
@@ -117,6 +118,7 @@ pub fn resolve_backup_source<'a>(
             (None, None, vec![format!("no master could report its metadata version: {reason}")])
         }
     };
+
     Ok(BackupSource {
         node,
         role,
@@ -144,6 +146,7 @@ fn find_responding_master<'a>(
             None => {}
         }
     }
+
     let facts = |node: &Node| facts_of(&state, &node.name);
     running.sort_by_key(|node| {
         !facts(node).is_some_and(|f| f.network.has_address(cluster.vip.address))
@@ -186,6 +189,7 @@ fn save_metadata_and_wait(operation: &mut Operation, master: &mut RespondingMast
         done = last_save(&report) != before;
         master.report = report;
     }
+
     if !done {
         operation.monitor.print_note(
             "warning: the master did not save its metadata on request; the last saved metadata and \
@@ -218,6 +222,7 @@ fn find_newest_metalogger<'a>(operation: &mut Operation<'a>, id: Option<u64>) ->
     );
     let mut reasons = Vec::new();
     let mut directories: Vec<MetadataDirectory> = Vec::new();
+
     for (node, scan) in scans {
         match scan {
             // The path is replaced by the node's name, which identifies the best directory
@@ -226,6 +231,7 @@ fn find_newest_metalogger<'a>(operation: &mut Operation<'a>, id: Option<u64>) ->
             Err(reason) => reasons.push(reason),
         }
     }
+
     let best = metadata::best_restore_source(&directories, id)
         .and_then(|(directory, _)| operation.cluster.node(&directory.path));
     best.ok_or_else(|| {

@@ -37,10 +37,12 @@ impl Operation<'_> {
                 "stopped by the operator",
             ));
         }
+
         crate::engine::interrupt::keep_result_after_interrupt();
         if self.interrupt.is_requested() {
             return Err(Error::interrupted_before_change());
         }
+
         let command: Vec<String> =
             std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
         let begin = RunBegin {
@@ -106,6 +108,7 @@ impl Operation<'_> {
             return;
         }
         self.end_journaled = true;
+
         let hosts = record
             .hosts
             .iter()
@@ -122,6 +125,7 @@ impl Operation<'_> {
                 (node.clone(), HostRunRecord { done, stopped })
             })
             .collect();
+
         let result = record.result.as_str();
         let timings = record.receipt.cloned();
         let drill = record.drill.cloned().map(Box::new);
@@ -169,6 +173,7 @@ impl Operation<'_> {
                 result => written_on_master |= result.is_some(),
             }
         }
+
         let Err(error) = history::append_entry(&self.journal_path, entry) else { return Ok(()) };
         let message = format!("{}: {error}", self.journal_path.display());
         if written_on_master {

@@ -85,6 +85,7 @@ pub fn execute_switchover(
             let outcome = await_switchover_result(operation, playbook, direction, before, &results);
             (results, undo, outcome)
         });
+
     let moved = matches!(end, SwitchoverStatus::Done | SwitchoverStatus::Incomplete);
     // The nodes have completed the move by themselves, so the plan's last stage did not run.
     if moved && !all_succeeded(&results) {
@@ -93,6 +94,7 @@ pub fn execute_switchover(
     if let Some(undo) = undo {
         undo.merge_and_report(operation, direction, moved, &mut results);
     }
+
     let receipt = moved.then(|| {
         timings::collect_switchover_timings(
             &mut operation.fleet,
@@ -182,6 +184,7 @@ impl UndoAttempt {
         {
             return None;
         }
+
         operation.monitor.print_note("not finished; rolling back");
         let monitor = &operation.monitor;
         let failures = Mutex::new(Vec::new());

@@ -37,6 +37,7 @@ pub fn collect_switchover_timings(
         };
         phases.extend(parse_timeline(node, &output.stdout_text(), requested_at.elapsed()));
     }
+
     phases.sort_by_key(|p| p.at_ms);
     let total_ms = phases.last().map_or(0, |p| p.at_ms);
     let inodes = before.master_report().map(|master| master.info.inodes);
@@ -118,6 +119,7 @@ pub fn describe_expected_pause(
             )
         }
     };
+
     if let Some(standby) = standby.filter(WarmStandbyView::is_worth_showing) {
         text += &format!("; {}", format::sanitize_line(&standby.to_string()));
     }
@@ -256,6 +258,7 @@ mod tests {
             step("promote: /data/drbd mounted", 4000),
             step("promote: mfsmaster listens", 8000),
         ];
+
         let earlier = SwitchoverTimings {
             gap_ms: Some(9000),
             inodes: Some(2_000_000),
@@ -301,6 +304,7 @@ mod tests {
                 ..SwitchoverTimings::default()
             }
         };
+
         let history = [earlier(false, 7000, 4000), earlier(true, 2000, 300)];
         // The number of files has doubled, and loading them takes 9.5 s.
         let gaps = |history, is_warm| comparable_gaps(history, Some(2_000_000), is_warm, 9500);

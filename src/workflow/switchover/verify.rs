@@ -84,6 +84,7 @@ pub fn wait_for_checks(
             }
             since = Instant::now();
         }
+
         show_pending_check(operation, &results);
         if results.iter().all(|a| a.passed)
             || since.elapsed() > timeout
@@ -121,6 +122,7 @@ pub fn await_switchover_result(
         if checks.iter().all(|c| c.passed) {
             return (SwitchoverStatus::Done, String::new(), checks);
         }
+
         let held = check_target_serves(direction.reversed(), &now).iter().all(|c| c.passed);
         // A master that still serves although keepalived has elected its peer steps down when its
         // timeout expires, so that is not a rollback.
@@ -133,12 +135,14 @@ pub fn await_switchover_result(
                 checks,
             );
         }
+
         if is_saving_or_loading(direction, &now)
             && started.elapsed() < SERVING_TIMEOUT
             && !operation.interrupt.is_requested()
         {
             stall.last_progress = Instant::now();
         }
+
         let blind = [direction.from, direction.to]
             .iter()
             .all(|n| step::facts_of(&now.state, &n.name).is_none());
@@ -148,6 +152,7 @@ pub fn await_switchover_result(
             .map(|report| report.chunks.all.missing)
             .filter(|_| !operation.interrupt.is_requested());
         let waited = stall.update_and_elapsed(missing);
+
         if blind && waited > UNREACHABLE_TIMEOUT {
             return (
                 SwitchoverStatus::Unknown,
@@ -155,6 +160,7 @@ pub fn await_switchover_result(
                 checks,
             );
         }
+
         if !blind && waited > RECONNECT_TIMEOUT {
             let failed = report::preflight::format_failed_checks(&checks);
             if step::is_primary(direction.cluster, &now.state, &direction.to.name) {
@@ -170,6 +176,7 @@ pub fn await_switchover_result(
             };
             return (SwitchoverStatus::Unknown, why, checks);
         }
+
         show_pending_check(operation, &checks);
         thread::sleep(Duration::from_secs(1));
     }

@@ -79,6 +79,7 @@ pub fn run_benchmark() -> bool {
     let world = provision_or_attach();
     let runner = ChaosRunner::new(&world);
     print_process_start_cost(&runner);
+
     let mut results: BTreeMap<&'static str, Vec<OutageMeasurement>> = BTreeMap::new();
     let mut result = run_rounds(
         &runner,
@@ -88,9 +89,11 @@ pub fn run_benchmark() -> bool {
         &mut results,
         &|name, action| measure_round(&runner, name, action),
     );
+
     if result.is_ok() && UNMANAGED_ACTIONS.iter().any(|(name, _)| is_selected(name)) {
         result = benchmark_unmanaged_pair(&runner, rounds, &is_selected, &mut results);
     }
+
     // The measurements so far are printed even if a round failed.
     let met = print_results_and_check_limits(&results, &is_selected);
     result.map_or_else(|e| panic!("{e}"), |()| met)
@@ -247,6 +250,7 @@ pub fn measure_round(
             .find(|l| l.contains(what))
             .and_then(|l| l.split(' ').next()?.parse::<f64>().ok())
     };
+
     let load = at("start option:")
         .zip(at("mfsmaster listens"))
         .map(|(from, to)| to - from)
@@ -301,11 +305,13 @@ fn measure_outage(
     let result = action();
     let writes_continue = client.wait_for_progress(RESUME_TIMEOUT);
     thread::sleep(Duration::from_secs(2));
+
     let to = unix_time_ms();
     result?;
     if !writes_continue {
         return Ok((None, 0));
     }
+
     let Some(report) = client.finish_within(HUNG_WRITE_TIMEOUT) else { return Ok((None, 0)) };
     Ok((Some(report.longest_outage(from, to)), report.lost_count()))
 }
@@ -357,6 +363,7 @@ impl<'a, 'b> UnmanagedPair<'a, 'b> {
                     return Err(format!("{node}: {output}"));
                 }
             }
+
             runner.sh(
                 node,
                 &format!(
@@ -364,6 +371,7 @@ impl<'a, 'b> UnmanagedPair<'a, 'b> {
                 ),
             )?;
         }
+
         let pair = Self { arena: runner };
         pair.demote_both()?;
         Ok(pair)
@@ -386,6 +394,7 @@ impl<'a, 'b> UnmanagedPair<'a, 'b> {
                 ),
             )?;
         }
+
         self.arena.wait_until("both are in sync", 120, || {
             self.arena
                 .world
@@ -429,10 +438,12 @@ impl<'a, 'b> UnmanagedPair<'a, 'b> {
         );
         self.arena.sh(standby, ": >/root/naive/log")?;
         thread::sleep(Duration::from_secs(3));
+
         let (pause, lost) = measure_outage(self.arena, || action(self.arena, active))?;
         let gap = pause.map(|(_, took)| took);
         let output = self.arena.sh(standby, "cat /root/naive/log")?;
         println!("  {name}, on {standby}: {}", output.replace('\n', "; "));
+
         // The scripts may overlap, so the load time runs from the last start before the first
         // `listens`.
         let at = |line: &str| line.split(' ').next()?.parse::<f64>().ok();
@@ -507,6 +518,7 @@ fn print_results_and_check_limits(
     let gap = |name: &str| {
         median(rounds_of(name).iter().map(|r| r.gap.unwrap_or(HUNG_WRITE_TIMEOUT.as_secs_f64())))
     };
+
     // The load time of the same round is subtracted.
     let net = |name: &str| {
         median(
@@ -533,6 +545,7 @@ fn print_results_and_check_limits(
             format_seconds(net(name))
         );
     }
+
     println!();
     let files = env_number("FILES", 0);
     let size = if files > 0 { format!(", {files} files") } else { String::new() };
@@ -543,6 +556,7 @@ fn print_results_and_check_limits(
         baseline: peer,
         maximum: Some(most),
     };
+
     let floor = Some(("mfsmaster restarted in place", gap("floor")));
     let pair = |name: &str| Some(("hand-made pair", gap(name)));
     let detected = median(rounds_of("hung").iter().filter_map(|r| r.detected));
@@ -580,6 +594,7 @@ fn print_results_and_check_limits(
         limit("killed, without loading", &["killed"], net("killed"), None, MAX_FAILOVER_SECS),
         limit("hung master known", &["hung"], detected, None, MAX_HANG_DETECTION_SECS),
     ];
+
     let applicable =
         limits.iter().filter(|limit| limit.required_rounds.iter().all(|name| is_selected(name)));
     let met: Vec<bool> = applicable

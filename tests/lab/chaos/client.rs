@@ -226,6 +226,7 @@ impl<'a> RecorderRun<'a> {
             ),
             100,
         );
+
         assert!(code == 0, "{writer}: {text}");
         let print_journal = format!("journalctl -q --no-pager -n 5 -u recorder-{}", client.name);
         world.wait_until(
@@ -252,6 +253,7 @@ impl<'a> RecorderRun<'a> {
                 .parse()
                 .unwrap_or(0)
         };
+
         let first: u64 = count();
         while begin.elapsed() < timeout {
             if count() > first + 10 {
@@ -315,12 +317,14 @@ impl<'a> RecorderRun<'a> {
             );
             assert!(code == 0, "{}: {output}", self.reader);
         }
+
         let (code, text) = self.world.try_sh(
             self.reader,
             &format!("timeout 600 recorder check {MOUNT}/{} {log}", self.name),
             620,
         );
         assert!(code == 0, "{}: the check: {code}: {text}", self.reader);
+
         let report = RecorderReport::parse(&text);
         // Deleting the files of load writers would take as long as writing them.
         if report.lost_count() == 0 && self.load_writers == 0 {

@@ -39,6 +39,7 @@ pub fn grow_to_file_count(world: &LabWorld, files: u64) {
     );
     let (code, output) = world.try_sh(WRITER_NODE, &line, 1200);
     assert!(code == 0, "{output}");
+
     world.wait_until_healthy(600);
     world.mfsctl(&["restart", "masters", "--yes"], 1200).assert_exit(0);
     // Without the sync, mfsmaster's next change would wait until the saved metadata is on disk,

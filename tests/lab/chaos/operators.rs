@@ -47,6 +47,7 @@ pub fn two_operators(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injectio
     let second = run_switchover(runner, 5);
     let first = wait_for_exit(first, Duration::from_secs(SWITCHOVER_TIMEOUT_SECS), &["failover"]);
     locked?;
+
     let output = second?;
     if !output.contains("another operator holds the lock") || !output.contains("switchover, since")
     {
@@ -130,6 +131,7 @@ pub fn mfsctl_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injectio
     let node = if point.on_target { &roles.standby } else { &roles.active };
     wait_until_ready_to_take_over(runner, &roles.standby)?;
     runner.sh(&roles.active, "rm -f /run/mfs-ha/timeline")?;
+
     let mut child =
         runner.world.spawn_mfsctl(&runner.world.inventory_arg(), &["failover", "--yes"]);
     // The node itself polls ten times a second, because the phases are short.
@@ -140,17 +142,20 @@ pub fn mfsctl_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injectio
     let (code, output) = runner.world.try_sh(node, &wait, 120);
     let _ = child.kill();
     let killed = wait_for_exit(child, Duration::from_secs(10), &["failover"]);
+
     if code != 0 {
         return Err(format!(
             "{}: never came: {output} {} {}",
             point.name, killed.stdout, killed.stderr
         ));
     }
+
     for master in [&roles.active, &roles.standby] {
         runner.wait_until("the killed run's lock is gone", 60, || {
             runner.sh(master, OPERATOR_LOCK_IS_FREE).is_ok()
         })?;
     }
+
     println!("  killed {}: exit {:?}", point.name, killed.code);
     run_switchover(runner, 0).map(drop).map_err(|e| format!("killed {}: {e}", point.name))
 }
@@ -162,11 +167,13 @@ pub fn switchover_during_resync(runner: &ChaosRunner, roles: &RolesBeforeFault) 
         runner.sh(node, "drbdadm disk-options --c-plan-ahead=0 --resync-rate=200k mfs")?;
     }
     runner.sh(&roles.standby, "drbdadm disconnect mfs")?;
+
     let written = runner.sh(
         &roles.active,
         "dd if=/dev/urandom of=/data/drbd/.chaos bs=1M count=8 conv=fsync status=none",
     );
     runner.sh(&roles.standby, "drbdadm connect mfs")?;
+
     let resyncs = runner.wait_until("the resync runs", 60, || {
         runner.sh(&roles.active, "drbd | grep -q 'cs:SyncSource'").is_ok()
     });
@@ -174,6 +181,7 @@ pub fn switchover_during_resync(runner: &ChaosRunner, roles: &RolesBeforeFault) 
     for node in [&roles.active, &roles.standby] {
         runner.sh(node, "drbdadm adjust mfs")?;
     }
+
     runner.sh(&roles.active, "rm -f /data/drbd/.chaos")?;
     let output = refused?;
     if output.contains("replication-in-sync") && output.contains("nothing was changed") {
@@ -201,6 +209,7 @@ pub fn master_killed_during_hold(
     run_mfsctl(&["ha", "hold", "--for", "5m", "--reason", "chaos"])?;
     runner.sh(&roles.active, "pkill -KILL -x mfsmaster")?;
     runner.sleep_secs(8);
+
     let nothing_moves =
         runner.sh(&roles.active, "drbd | grep -q ' ro:Primary/' && ! pgrep -x mfsmaster").map(drop);
     run_mfsctl(&["ha", "release", "--yes"])?;

@@ -56,6 +56,7 @@ pub fn render_scenario_table(scenarios: &[FaultScenario], outcomes: &[FaultOutco
         if runs.is_empty() {
             continue;
         }
+
         let max_of =
             |value: fn(&FaultOutcome) -> f64| runs.iter().map(|o| value(o)).fold(0.0, f64::max);
         let least_gap = runs.iter().map(|o| o.outage_secs).fold(f64::INFINITY, f64::min);
@@ -76,6 +77,7 @@ pub fn render_scenario_table(scenarios: &[FaultScenario], outcomes: &[FaultOutco
             runs.iter().filter(|o| !o.violations.is_empty()).count(),
         );
     }
+
     text.push_str(&render_totals(outcomes));
     text
 }
@@ -105,6 +107,7 @@ pub fn render_fault_table(outcomes: &[FaultOutcome]) -> String {
             o.recovery_secs
         );
     }
+
     text.push_str(&render_totals(outcomes));
     text
 }

@@ -226,6 +226,7 @@ impl<'a> ChaosRunner<'a> {
                 )),
             }
         }
+
         let mut outcomes: Vec<FaultOutcome> =
             outcomes_with_times.into_iter().map(|(outcome, _)| outcome).collect();
         if let Some(last) =
@@ -260,11 +261,13 @@ impl<'a> ChaosRunner<'a> {
             name,
             self.load_writers,
         );
+
         for (at, scenario) in scenarios.iter().enumerate() {
             let mut outcome = FaultOutcome { scenario: scenario.name, ..FaultOutcome::default() };
             let from = unix_time_ms();
             let result = self.inject_and_observe(scenario, &client, &mut outcome);
             let to = unix_time_ms();
+
             // If the next fault requires a failover, it tests the standby itself. The outage of
             // this switchover is not attributed to the fault.
             if result.is_ok()
@@ -275,6 +278,7 @@ impl<'a> ChaosRunner<'a> {
             {
                 outcome.violations.push(violation);
             }
+
             outcome.violations.extend(result.clone().err());
             outcomes_with_times.push((outcome, (from, to)));
             if result.is_ok() {
@@ -283,11 +287,13 @@ impl<'a> ChaosRunner<'a> {
             if client.wait_for_progress(Duration::from_secs(10)) {
                 break;
             }
+
             outcomes_with_times.drain(..outcomes_with_times.len() - 1);
             return Err("what was written cannot be read back now: the faults before this one do \
                         not count"
                 .into());
         }
+
         let report = client.finish();
         self.check_client_report(scenarios, &report, outcomes_with_times);
         self.wait_until_healthy().map_err(|e| format!("status after the fault: {e}"))
@@ -306,6 +312,7 @@ impl<'a> ChaosRunner<'a> {
         if self.has_warm_standby {
             self.wait_until_warm(&roles.standby)?;
         }
+
         let standby_was_healthy = scenario.failover == FailoverExpectation::Required
             && self.is_reported_healthy(&roles.standby);
         let begin = Instant::now();
@@ -317,6 +324,7 @@ impl<'a> ChaosRunner<'a> {
                 roles.standby
             ));
         }
+
         outcome.recovery_secs = (begin.elapsed().as_secs_f64() - 3.0).max(0.0);
         let writes_continue =
             client.wait_for_progress(Duration::from_secs(if settled.is_ok() { 60 } else { 5 }));
@@ -327,6 +335,7 @@ impl<'a> ChaosRunner<'a> {
         );
         self.check_overlaps(scenario, outcome);
         injected.map_err(|e| format!("the fault did not take its way: {e}"))?;
+
         let serving = settled?;
         let command = "journalctl -u moosefs-master --since -3min --no-pager -o short-monotonic | \
                        grep 'metadata: ' | tail -n 8";
@@ -340,6 +349,7 @@ impl<'a> ChaosRunner<'a> {
             }
             _ => {}
         }
+
         if !writes_continue {
             outcome.violations.push("the client's writes do not go on".into());
         }
@@ -359,6 +369,7 @@ impl<'a> ChaosRunner<'a> {
         if !self.is_reported_healthy(standby) {
             return Ok(());
         }
+
         let run = self.world.mfsctl(&["failover", "--yes"], 300);
         let serving = self.wait_until_stable(60)?;
         // A refusal for an unrelated reason, such as a chunkserver that is still away, proves
@@ -370,6 +381,7 @@ impl<'a> ChaosRunner<'a> {
         if serving == standby || refused_for_other_reason {
             return Ok(());
         }
+
         Err(format!(
             "`mfsctl status` was green, and {standby} did not take over by `failover`: {:?} {}",
             run.code, run.stderr
@@ -437,10 +449,12 @@ impl<'a> ChaosRunner<'a> {
                 }
                 outcome.diagnostics += &self.describe_client_delays(report, *from, *to);
             }
+
             let failed = report.failed_operations(*from, *to);
             has_reported_failure |= !failed.is_empty();
             outcome.violations.extend(failed);
         }
+
         // Losses are only known at the end of a load, so they are attributed to its last fault.
         let Some((last, _)) = outcomes_with_times.last_mut() else { return };
         last.records = report.number("records") + report.number("files");
@@ -452,6 +466,7 @@ impl<'a> ChaosRunner<'a> {
                 report.text("unreadable")
             ));
         }
+
         if last.lost > 0 {
             last.violations.push(format!(
                 "{} acknowledged were lost or damaged: {}",
@@ -459,6 +474,7 @@ impl<'a> ChaosRunner<'a> {
                 report.problems.join("; ")
             ));
         }
+
         if report.number("hanging") > 0 {
             last.violations
                 .push(format!("{} client threads hang for good", report.number("hanging")));
@@ -507,6 +523,7 @@ impl<'a> ChaosRunner<'a> {
                     ))
                 });
             }
+
             if begin.elapsed() > Duration::from_secs(RECOVERY_TIMEOUT_SECS) {
                 return Err(format!("{}\n{}", problems.join("\n"), run.stderr));
             }
@@ -547,6 +564,7 @@ impl<'a> ChaosRunner<'a> {
         if code != 0 || ids.is_empty() {
             return String::new();
         }
+
         let numbers: Vec<String> = ids.iter().map(|(_, id)| id.to_string()).collect();
         let changes = format!(
             "journalctl -t mfsmaster -n 2000 --no-pager -o short-monotonic | grep -v \
@@ -558,6 +576,7 @@ impl<'a> ChaosRunner<'a> {
             "---- missing {ids:?}, {active}\n{}\n",
             self.world.try_sh(&active, &changes, 60).1
         );
+
         for node in WITNESSES {
             let names: Vec<String> =
                 ids.iter().map(|(id, _)| format!("-name 'chunk_{id}_*'")).collect();

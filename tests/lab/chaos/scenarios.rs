@@ -481,6 +481,7 @@ fn change_unreadable(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injectio
              40' >/dev/null 2>&1 & {until}"
         )
     };
+
     runner.sh(WRITER_NODE, &hold("flock -x 9 && flock -s -n 9"))?;
     runner.sh(READER_NODE, &hold("flock -s -n 9"))?;
     runner.sh(&roles.active, "pkill -KILL -x mfsmaster")?;
@@ -566,6 +567,7 @@ fn chunkservers_go_first(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
             runner.sh(chunkserver, "[ $(cut -d. -f1 /proc/uptime) -ge 185 ]").is_ok()
         })?;
     }
+
     runner.world.lab().disconnect(&roles.active, &WITNESSES).map_err(|e| e.to_string())?;
     // Make sure that one file is created in that interval.
     let name = format!("cut-{}", runner.sh(&roles.active, "date +%s")?.trim());
@@ -576,6 +578,7 @@ fn chunkservers_go_first(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
              2>&1 &"
         ),
     )?;
+
     let begun = format!(
         "l=/data/drbd/mfs/changelog.0.mfs; i=$(sed -n 's/.*|CREATE(1,{name},.*)://p' $l) && grep \
          -q \"|WRITE($i,0,1,\" $l"
@@ -584,6 +587,7 @@ fn chunkservers_go_first(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
         runner.sh(&roles.active, &begun).is_ok()
     })?;
     active_cut_off(runner, roles)?;
+
     let back = "journalctl -u moosefs-master --since -3min --no-pager | grep 'a chunk that no \
                 chunkserver has'";
     runner.sh(&roles.standby, back).map(drop)

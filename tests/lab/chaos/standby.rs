@@ -58,6 +58,7 @@ pub fn late_address(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injection
             .is_ok()
     })?;
     wait_until_standby_ready(runner, &roles.standby, 180)?;
+
     // Both problems must have occurred and been repaired by the HA agent.
     for repair_message in ["restarting keepalived", "is StandAlone: trying again"] {
         runner.sh(
@@ -106,6 +107,7 @@ pub fn keepalived_changed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inj
     let vip_line = "vip: 172.16.2.47\n";
     let steps = ["provision", "--only", "takeover,serving,standby", "--yes"];
     let other_id = format!("{vip_line}keepalived: {{router_id: 77}}\n");
+
     // If only the standby were changed, it would hear no peer and elect itself.
     let one_master_run = runner.world.mfsctl_with_inventory_edit(
         vip_line,
@@ -121,6 +123,7 @@ pub fn keepalived_changed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inj
             one_master_run.code, one_master_run.stderr
         ));
     }
+
     let changed_run = runner.world.mfsctl_with_inventory_edit(vip_line, &other_id, &steps, 300);
     let reverted_run = runner.world.mfsctl(&steps, 300);
     if (changed_run.code, reverted_run.code) != (Some(0), Some(0)) {
@@ -134,6 +137,7 @@ pub fn keepalived_changed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inj
             reverted_run.stderr
         ));
     }
+
     check_not_demoted(runner, &roles.active, &cursor)?;
     wait_until_standby_ready(runner, &roles.standby, 90)
 }
@@ -178,6 +182,7 @@ pub fn foreign_data(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injection
     runner.wait_until("DRBD refuses it", 60, || {
         runner.sh(&roles.standby, "drbd | grep -q cs:StandAlone").is_ok()
     })?;
+
     let resolve_run = runner.world.mfsctl(
         &["split-brain", "resolve", "--keep", &roles.active, "--discard", &roles.standby, "--yes"],
         400,
@@ -208,6 +213,7 @@ pub fn witness_loses_vote(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inj
     runner.wait_until("the active node has the witness's word", 60, || {
         runner.sh("cs1", &has_vote).is_ok()
     })?;
+
     // Let the client write data that only the active master has.
     runner.sleep_secs(5);
     // The witness stays stopped until the active master is off, which would otherwise renew the
@@ -217,6 +223,7 @@ pub fn witness_loses_vote(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inj
     runner.sh("cs1", "systemctl start mfs-witness.socket")?;
     power_on(runner, &roles.standby)?;
     runner.sleep_secs(40);
+
     let is_primary = runner.sh(&roles.standby, "drbd | grep -q ro:Primary").is_ok();
     power_on(runner, &roles.active)?;
     if is_primary { Err(format!("{} is Primary with old data", roles.standby)) } else { Ok(()) }
@@ -253,6 +260,7 @@ pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
     runner.wait_until("the active node knows that it was shut down", 20, || {
         runner.sh(&roles.active, "drbd | grep -q ds:UpToDate/Outdated").is_ok()
     })?;
+
     // Let the client write data that only the active master has.
     runner.sleep_secs(10);
     runner.sh(&roles.active, FAIL_ACTIVE_DISK)?;
@@ -260,6 +268,7 @@ pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
         runner.sh(&roles.active, HAS_STEPPED_DOWN).is_ok()
     });
     runner.sh(&roles.standby, "drbdadm up mfs")?;
+
     // The standby is either in a fault state because the witnesses name its peer, or unfit because
     // the peer has let go of it.
     let refusal = "mfs-ha status | grep -E '^why=.*(no disk now|newer data)'";
@@ -267,11 +276,13 @@ pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
         .wait_until("the old data are refused", 60, || runner.sh(&roles.standby, refusal).is_ok());
     let status = runner.world.mfsctl(&["status", "--format", "json"], 120).stdout;
     let is_primary = runner.sh(&roles.standby, "drbd | grep -q ro:Primary").is_ok();
+
     // The disk is intact, and a reboot attaches it.
     let rebooted = runner.world.lab().reboot(&roles.active).map_err(|e| e.to_string());
     if is_primary {
         return Err(format!("{} is Primary with old data", roles.standby));
     }
+
     stepped_down.and(refused).and(rebooted)?;
     if status.contains("reattach the missing disk") {
         Ok(())
@@ -292,6 +303,7 @@ pub fn outdated_unobserved(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
     };
     on_witnesses("systemctl stop mfs-witness.socket")?;
     runner.sh(&roles.standby, "systemctl stop mfs-ha && drbdadm down mfs")?;
+
     // Let the client write data that only the active master has.
     runner.sleep_secs(3);
     runner.sh(&roles.active, FAIL_ACTIVE_DISK)?;
@@ -300,11 +312,13 @@ pub fn outdated_unobserved(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
     on_witnesses("systemctl start mfs-witness.socket")?;
     runner.sh(&roles.standby, "test ! -e /var/lib/mfs-ha/older && mfs-ha bring-up")?;
     wait_for_drbd(&roles.standby, "/Diskless")?;
+
     let refused = runner.sh(
         &roles.standby,
         "systemctl start mfs-ha && sleep 15 && ! drbd | grep ro:Primary && test ! -e \
          /var/lib/mfs-ha/holding",
     );
+
     // The disk is intact, and a reboot attaches it.
     runner.world.lab().reboot(&roles.active).map_err(|e| e.to_string())?;
     refused.map(drop)
@@ -319,6 +333,7 @@ pub fn witness_replies_lost(runner: &ChaosRunner, roles: &RolesBeforeFault) -> I
     let lose = "cp -p /usr/local/sbin/mfs-witness /root/witness; sed -i 's/^exec .*/& | sed -n -u \
                 1p/' /usr/local/sbin/mfs-witness";
     WITNESSES.iter().try_for_each(|witness| runner.sh(witness, lose).map(drop))?;
+
     let lab = runner.world.lab();
     lab.disconnect(&roles.active, &[&roles.standby]).map_err(|e| e.to_string())?;
     let written = format!("grep '^{} ' /var/lib/mfs-witness/mfs", roles.active);
@@ -326,6 +341,7 @@ pub fn witness_replies_lost(runner: &ChaosRunner, roles: &RolesBeforeFault) -> I
         WITNESSES.iter().all(|witness| runner.sh(witness, &written).is_ok())
     });
     lab.reconnect(Some(&roles.active)).map_err(|e| e.to_string())?;
+
     let back = format!(
         "journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'the peer is back'",
         cursor.trim()
@@ -337,6 +353,7 @@ pub fn witness_replies_lost(runner: &ChaosRunner, roles: &RolesBeforeFault) -> I
         runner.sh(witness, "cp -p /root/witness /usr/local/sbin/mfs-witness").map(drop)
     })?;
     claimed.and(unheard)?;
+
     let active = runner.wait_until_stable(120)?;
     let standby = ChaosRunner::peer_of(&active).to_owned();
     wait_until_standby_ready(runner, &standby, 60)?;
@@ -354,10 +371,12 @@ pub fn failed_disk_is_back(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
     })?;
     runner.sh(&roles.active, FAIL_ACTIVE_DISK)?;
     runner.sleep_secs(15);
+
     let waited = runner.sh(&roles.standby, "! drbd | grep ro:Primary");
     WITNESSES.iter().try_for_each(|witness| {
         runner.sh(witness, "systemctl start mfs-witness.socket").map(drop)
     })?;
+
     let moved = waited.and_then(|_| runner.wait_until_serving(&roles.standby, 120));
     // Let the client write data that only the new active master has.
     runner.sleep_secs(10);
@@ -368,6 +387,7 @@ pub fn failed_disk_is_back(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
         .try_for_each(|witness| runner.sh(witness, "rm -f /var/lib/mfs-witness/mfs").map(drop))?;
     power_on(runner, &roles.active)?;
     runner.sleep_secs(40);
+
     let is_primary = runner.sh(&roles.active, "drbd | grep -q ro:Primary").is_ok();
     let status = runner.world.mfsctl(&["status", "--format", "json"], 120).stdout;
     power_on(runner, &roles.standby)?;

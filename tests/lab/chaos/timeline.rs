@@ -171,11 +171,13 @@ impl PairTimeline {
             thread::sleep(Duration::from_millis(60));
             let Ok(mut file) = File::open(path) else { continue };
             let inode = file.metadata().map_or(0, |m| m.ino());
+
             // Powering a node on creates a new console log.
             if inode != position.0 {
                 position = (inode, 0);
                 pending.clear();
             }
+
             let mut bytes = Vec::new();
             if file
                 .seek(SeekFrom::Start(position.1))
@@ -185,6 +187,7 @@ impl PairTimeline {
             {
                 continue;
             }
+
             position.1 += bytes.len() as u64;
             pending.push_str(&String::from_utf8_lossy(&bytes));
             let now = Instant::now();

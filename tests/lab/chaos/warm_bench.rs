@@ -61,6 +61,7 @@ pub fn run_warm_benchmark() -> bool {
     let world = provision_warm_lab(sizes.iter().copied().max().unwrap());
     let runner = ChaosRunner::new(&world);
     let mut waits: BTreeMap<u64, MedianWaits> = BTreeMap::new();
+
     for files in sizes.iter().copied() {
         grow_to_file_count(&world, files);
         let baseline = (files == MEDIUM).then_some(("restart", RESTART_WITHOUT_HOLD));
@@ -70,6 +71,7 @@ pub fn run_warm_benchmark() -> bool {
             measure_median_waits(&runner, &actions, rounds, &format!("{files} files")),
         );
     }
+
     let wait = |files: u64, name: &str| waits.get(&files)?.get(name).copied();
     let limit = |files: u64, name: &str, baseline, maximum| BenchLimit {
         title: format!("warm {name}, {files} files"),
@@ -79,6 +81,7 @@ pub fn run_warm_benchmark() -> bool {
         maximum: Some(maximum),
     };
     let mut limits = Vec::new();
+
     for (name, maximum) in
         [("planned move", MAX_SWITCHOVER_TO_RESTART), ("power cut", MAX_POWER_CUT_TO_RESTART)]
     {
@@ -90,6 +93,7 @@ pub fn run_warm_benchmark() -> bool {
                 maximum,
             ));
         }
+
         if sizes.contains(&SMALL) && sizes.contains(&LARGE) {
             limits.push(limit(
                 LARGE,
@@ -98,6 +102,7 @@ pub fn run_warm_benchmark() -> bool {
                 MAX_LARGE_TO_SMALL,
             ));
         }
+
         if let Some(measured) = waits_with_chunks.get(name).copied() {
             let baseline = sizes.contains(&SMALL).then(|| ("with 20,000 files", wait(SMALL, name)));
             let title = format!("warm {name}, {chunks} chunks");
@@ -110,6 +115,7 @@ pub fn run_warm_benchmark() -> bool {
             });
         }
     }
+
     let met: Vec<bool> =
         limits.iter().map(|limit| limit.print_and_check(rounds as usize)).collect();
     limits.iter().any(|limit| limit.maximum.is_some()) && !met.contains(&false)
@@ -163,6 +169,7 @@ fn measure_longest_wait(
         "rm -f /run/probe.*; setsid sh -c 'recorder probe /mnt/mfs/probe /run/probe.stop \
          >/run/probe.out 2>&1' >/dev/null 2>&1 </dev/null &",
     )?;
+
     let round = || measure_round(runner, name, action).map(drop);
     if name == "restart" { round() } else { warm::expect_warm_promotion(runner, standby, round) }?;
     let output = runner.sh(
@@ -170,6 +177,7 @@ fn measure_longest_wait(
         ": >/run/probe.stop; until [ -s /run/probe.out ]; do sleep 0.2; done; cat /run/probe.out",
     )?;
     println!("  longest read and write: {}", output.trim());
+
     let waits: Result<Vec<f64>, _> = output.split_whitespace().map(str::parse).collect();
     waits.ok().and_then(|waits| waits.into_iter().reduce(f64::max)).ok_or(output)
 }

@@ -47,6 +47,7 @@ impl DiskSnapshot {
                     is_current = false;
                 }
             }
+
             if is_current {
                 return Self { node: node.to_owned(), images };
             }

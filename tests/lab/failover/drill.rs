@@ -53,11 +53,13 @@ fn assert_drill_succeeded(report: &serde_json::Value, original_active: &str) {
         (Some(original_active), Some(original_active)),
         "{report:#}"
     );
+
     let client = &drill["client"];
     assert!(
         client["records"].as_u64().unwrap() > 5 && client["missing"] == 0 && client["failed"] == 0,
         "{client:#}"
     );
+
     let confirmed = client["confirmed"].as_array().unwrap();
     let masters: Vec<Option<&str>> =
         confirmed.iter().map(|writes| writes["master"].as_str()).collect();

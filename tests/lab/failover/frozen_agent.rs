@@ -34,6 +34,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             |line: &str| w.sh(&active, &format!("agent={AGENT_PID}; {line}")).trim().to_owned();
         assert_eq!(read("cat /proc/$agent/oom_score_adj"), "-1000");
         assert_eq!(read("cat /proc/$(pgrep -P $agent -f events2)/oom_score_adj"), "0");
+
         let kib = |field: &str| {
             read(&format!("awk '/^{field}:/ {{print $2}}' /proc/$agent/status"))
                 .parse::<u64>()
@@ -73,6 +74,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  kill -STOP {AGENT_PID}"
             ),
         );
+
         let expiry = w.wait_until(&active, "grep -x fault /run/mfs-ha/wish", 45);
         assert!(expiry > Duration::from_secs(24), "the lease has lasted only {expiry:?}");
         w.mfsctl(&["status", "--format", "json"], 120)

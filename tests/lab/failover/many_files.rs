@@ -112,16 +112,19 @@ fn measure_command_costs(w: &LabWorld, files: u64) -> Vec<CommandCost> {
         costs.push(cost);
         finished.assert_exit(0)
     };
+
     for command in
         ["status", "trash list", "file check", "restore-meta --list", "restore-meta --rehearse"]
     {
         measure(command, &[]);
     }
+
     let to = w.state_dir().join("backups").display().to_string();
     let made = measure("backup-meta", &["--to", &to, "--format", "json"]).json();
     let backup = made["backup"].as_str().unwrap();
     w.sh(WRITER_NODE, "mkdir /mnt/mfs/later");
     w.mfsctl(&["stop", "clients", "--yes"], 300).assert_exit(0);
+
     let planned = w
         .mfsctl(&["restore-meta", "--dry-run", "--format", "json", "--from", backup], 600)
         .assert_exit(0)

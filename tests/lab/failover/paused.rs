@@ -73,10 +73,12 @@ pub const SCENARIOS: &[LabScenario] = &[
             &["replication-lost", HOLD_REASON, "mfsctl ha resume"],
             90,
         );
+
         let way_out = format!(
             "automatic failover is paused on {standby}, so no master takes over: `mfsctl ha resume`"
         );
         w.mfsctl(&["status", "--format", "json"], 120).assert_output(&[&way_out]);
+
         // The release is only partial, because the other master is unreachable.
         w.mfsctl(&["ha", "release", "--yes"], 180)
             .assert_exit(4)

@@ -112,6 +112,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             w,
             "rm -rf /root/witness-backup && cp -a /var/lib/mfs-witness /root/witness-backup",
         );
+
         let partition = Partition::begin(w, &pair);
         // The standby reaches the shared witness only now, so that it cannot win the race for the
         // votes.
@@ -122,6 +123,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             &partition,
             "rm -r /var/lib/mfs-witness && cp -a /root/witness-backup /var/lib/mfs-witness",
         );
+
         partition.heal(w);
         w.wait_until_healthy(TIMEOUT_SECS);
         assert_acknowledged_files_exist(w);
@@ -136,15 +138,18 @@ pub const SCENARIOS: &[LabScenario] = &[
             3,
             "provision waits until the new witnesses vote"
         );
+
         w.wait_until_healthy(TIMEOUT_SECS);
         w.sh(
             &pair.standby,
             "cp -p /root/mfs-ha.conf.old /etc/mfs-ha.conf && systemctl restart mfs-ha",
         );
+
         // This succeeds once the HA agent accepts commands again.
         w.wait_until(&pair.standby, "mfs-ha clear-fault", 60);
         let partition = Partition::begin(w, &pair);
         partition.assert_only_active_master_serves(w, 35);
+
         let report = w.sh(&pair.standby, "mfs-ha report");
         assert!(report.lines().any(|line| line == "witness_list_outdated=yes"), "{report}");
         partition.heal(w);
@@ -176,16 +181,19 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         let pair = MasterPair::observe(w);
         write_files(w, 3);
         let kept = DiskSnapshot::take(w, &pair.active, &[DATA_DISK]);
+
         // The other snapshot has changes that the kept one lacks, so it must not be overwritten
         // automatically.
         write_files_to_be_lost(w, 3);
         w.sh(&pair.active, "sync");
+
         let snapshots = [kept, DiskSnapshot::take(w, &pair.standby, &[DATA_DISK])];
         write_files_to_be_lost(w, SNAPSHOT_AGE_SECS);
         DiskSnapshot::restore_together(w, &snapshots);
         for master in [&pair.active, &pair.standby] {
             w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
         }
+
         thread::sleep(Duration::from_secs(15));
         for master in [&pair.active, &pair.standby] {
             w.sh(
@@ -194,6 +202,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
                  mfsmaster",
             );
         }
+
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
         w.wait_until(&pair.active, "mfs-ha await serving 5", TIMEOUT_SECS);
         apply_remedy(w, "master-rolled-back");
@@ -207,12 +216,14 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         let snapshots =
             [&pair.standby, &pair.active].map(|master| DiskSnapshot::take(w, master, &[DATA_DISK]));
         write_files(w, SNAPSHOT_AGE_SECS);
+
         // A metalogger learns of a change slightly after the client.
         w.sh(&pair.standby, "sleep 3 && sync");
         DiskSnapshot::restore_together(w, &snapshots);
         for master in [&pair.active, &pair.standby] {
             w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
         }
+
         // This follows docs/disasters.md.
         w.mfsctl(&["exec", "masters", "--", "mfs-ha", "hold", "3600", "restore-meta"], 120)
             .assert_exit(0);
@@ -228,6 +239,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
         w.lab().cut_power(&pair.standby).unwrap();
         roll_back_lone_active_master(w, &pair, snapshot);
+
         // The command must also work while the standby attempts a promotion that the witnesses
         // refuse.
         w.wait_until(&pair.standby, "mfs-ha clear-fault && test -e /run/mfs-ha/busy", 60);
@@ -244,10 +256,12 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         let pair = MasterPair::observe(w);
         write_files(w, 3);
         w.lab().cut_power(&pair.standby).unwrap();
+
         // The snapshot has changes that the standby lacks, so it must not be overwritten
         // automatically.
         write_files_to_be_lost(w, 3);
         w.sh(&pair.active, "sync");
+
         let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
         roll_back_lone_active_master(w, &pair, snapshot);
         w.mfsctl(
@@ -267,11 +281,13 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         roll_back_lone_active_master(w, &pair, DiskSnapshot::take(w, &pair.active, &[DATA_DISK]));
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
         w.wait_until(&pair.active, "mfs-ha await serving 5", 120);
+
         let journal = agent_journal(w, &pair.active);
         assert!(
             !journal.contains("StandAlone, UpToDate/DUnknown"),
             "the kept disk was promotable only while reconnecting:\n{journal}"
         );
+
         w.wait_until(&pair.standby, "drbd | grep cs:StandAlone", 60);
         w.mfsctl(&["status", "--format", "json"], 120)
             .assert_output(&["drbd-unrelated", "mfsctl split-brain resolve --keep"]);
@@ -509,6 +525,7 @@ fn assert_witness_recovers(w: &LabWorld, partition: &Partition, forget: &str) {
          = \"$before\" ] || break; sleep 1; done"
     );
     assert_eq!(w.try_sh(SHARED_WITNESS, &wait_for_claim, 120).0, 0);
+
     run_with_witness_stopped(w, forget);
     let forgotten_at = Instant::now();
     partition.assert_only_active_master_serves(w, 30);

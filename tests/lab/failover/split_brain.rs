@@ -23,6 +23,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["status"], 120)
             .assert_exit(1)
             .assert_output(&["paused for another", "mfsctl ha resume"]);
+
         // mfsmaster dies on the active master during the hold, and keepalived restarts. Nothing may
         // move.
         w.sh("m1", "pkill -9 -x mfsmaster; systemctl restart keepalived");
@@ -33,11 +34,13 @@ pub const SCENARIOS: &[LabScenario] = &[
              grep -q 172.16.1.47/",
         );
         assert_ne!(w.try_sh("m2", "mountpoint -q /data/drbd", 20).0, 0, "the standby took over");
+
         let told = w.mfsctl(&["ha", "status", "--format", "json"], 120).assert_exit(1).json();
         assert_eq!(
             (&told["nodes"][0]["layers"]["role"], &told["nodes"][0]["layers"]["listening"]),
             (&"Primary".into(), &false.into())
         );
+
         // The release describes its consequences and asks for confirmation.
         w.mfsctl(&["ha", "release"], 120).assert_exit(3).assert_output(&["when the pause ends"]);
         w.mfsctl(&["ha", "release", "--yes"], 180)
@@ -94,16 +97,19 @@ pub const SCENARIOS: &[LabScenario] = &[
             shown["verdict"]["own"][side]["operations"]["CREATE"].as_u64().unwrap_or(0)
         };
         assert_eq!((creates(0), creates(1)), (20, 3), "{shown:#}");
+
         // m1 has more changes but m2 is the one that clients see, so the operator has to decide.
         assert_eq!(shown["verdict"]["keep"], serde_json::Value::Null, "{shown:#}");
         assert!(
             shown["verdict"]["reason"].as_str().unwrap().contains("but m2 serves clients now"),
             "{shown:#}"
         );
+
         w.mfsctl(&["ha", "status"], 120)
             .assert_exit(1)
             .assert_output(&["believes that it has quorum, but the witnesses vote for m2"]);
         crate::monitoring::doctor::assert_all_commands_report(w, &["split-brain"], 2);
+
         // The inspection left no snapshot behind.
         for node in ["m1", "m2"] {
             w.sh(
@@ -141,6 +147,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         for node in ["m1", "m2"] {
             w.sh(node, "mfs-ha status | grep -qx hold=");
         }
+
         wait_until_serving(w, 180);
         let shown =
             w.mfsctl(&["split-brain", "show", "--format", "json"], 180).assert_exit(1).json();
@@ -247,6 +254,7 @@ fn assert_m1_is_kept_and_m2_is_saved(w: &mut LabWorld) {
                 done; grep -qx both1 /mnt/mfs/both1'";
     w.wait_until("cl", kept, 120);
     assert_ne!(w.try_sh("cl", "ls /mnt/mfs/two1", 30).0, 0, "what was discarded is still there");
+
     w.sh("m2", "cd /var/lib/mfs-ha/split-brain/mfs-*/ && sha256sum -c --quiet SHA256SUMS");
     let copies: Vec<_> = list_directory(&w.state_dir().join("mfsctl/split-brain/small"));
     assert_eq!(copies.len(), 1, "{copies:?}");
@@ -256,6 +264,7 @@ fn assert_m1_is_kept_and_m2_is_saved(w: &mut LabWorld) {
         .status()
         .unwrap();
     assert!(sums.success());
+
     let metadata = std::fs::read(copies[0].join("metadata.mfs")).unwrap();
     assert!(metadata.starts_with(b"MFSM") && metadata.ends_with(b"[MFS EOF MARKER]"));
     // The discarded files are in the copy, which MooseFS's own tool can read.
@@ -267,6 +276,7 @@ fn assert_m1_is_kept_and_m2_is_saved(w: &mut LabWorld) {
         "- -",
         "the votes are given back"
     );
+
     for node in ["m1", "m2"] {
         w.sh(
             node,

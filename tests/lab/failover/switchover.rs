@@ -59,6 +59,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             (told["result"].as_str(), told["to"].as_str()),
             (Some("done"), Some(to.as_str()))
         );
+
         let gap = told["receipt"]["gap_ms"].as_u64().expect("a probe saw the gap");
         println!(
             "  {from} -> {to}: {:.1} s, gap {:.1} s",
@@ -67,6 +68,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
         assert!(told["receipt"]["phases"].as_array().unwrap().len() >= 10, "{told:#}");
         assert_passive(w, &from);
+
         w.mfsctl(&["failover", "--to", &to, "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["history"], 30).assert_exit(0).assert_output(&["failover", "done"]);
         assert_all_writes_present(w);
@@ -115,6 +117,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             let to = non_serving_master(w);
             wait_until_ready_to_take_over(w, &to);
             w.wait_until_unlocked(["m1", "m2"]);
+
             // The timeline of an earlier switchover would meet a condition at once.
             w.sh(&from, "rm -f /run/mfs-ha/timeline");
             let mut child = w.spawn_mfsctl(&w.inventory_arg(), &["failover", "--yes"]);
@@ -124,6 +127,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 assert!(begin.elapsed() < Duration::from_secs(120), "point {number} never came");
                 thread::sleep(Duration::from_millis(100));
             }
+
             child.kill().unwrap();
             let killed = wait_for_exit(child, Duration::from_secs(10), &["failover"]);
             w.wait_until_unlocked(["m1", "m2"]);
@@ -136,6 +140,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             );
             w.sh(&to, IS_SERVING);
             assert_passive(w, &from);
+
             w.mfsctl(&["failover", "--to", &to, "--yes"], 120)
                 .assert_exit(0)
                 .assert_nothing_to_do();
@@ -203,6 +208,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "drbd; drbd | grep 'cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate'",
             120,
         );
+
         let advice = ["failover", "--force"];
         w.mfsctl(&["failover", "--yes"], 180)
             .assert_exit(3)
@@ -211,6 +217,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(0)
             .assert_output(&["both sides hold the same data", "leave it on"]);
         w.mfsctl(&[&advice[..], &["--yes"]].concat(), TIMEOUT_SECS).assert_exit(0);
+
         let other = non_serving_master(w);
         w.sh(&other, "systemctl start keepalived");
         wait_until_ready_to_take_over(w, &other);
@@ -221,11 +228,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         for node in ["m2", "m1"] {
             w.sh(node, "systemctl stop keepalived");
         }
+
         w.wait_until(
             "m1",
             "drbd; drbd | grep 'cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate'",
             120,
         );
+
         // The client's mount hangs at planning time, and is in use once a master is back.
         let ran = w
             .mfsctl(&["provision", "--yes"], TIMEOUT_SECS)
@@ -237,6 +246,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             ran.stdout,
             ran.stderr
         );
+
         wait_until_ready_to_take_over(w, &non_serving_master(w));
         w.mfsctl(&["failback", "--wait", "--yes"], TIMEOUT_SECS).assert_exit(0);
     }),
@@ -255,6 +265,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("m2", "systemctl stop keepalived");
         w.lab().cut_power("m1").unwrap();
         w.wait_until("m2", "drbd | grep -q 'cs:WFConnection'", 60);
+
         let told = w
             .mfsctl(&["failover", "--force", "--dry-run"], 180)
             .assert_exit(0)
@@ -265,6 +276,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "{}",
             told.stdout
         );
+
         w.mfsctl(&["failover", "--force", "--dead", "m2"], 180).assert_exit(2);
         let ran = w.mfsctl(&["failover", "--force", "--yes"], TIMEOUT_SECS).assert_exit(0);
         println!("  m2 serves after {:.0} s of --force", ran.elapsed.as_secs_f64());
@@ -285,6 +297,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(3)
             .assert_output(&["m2 must be off and stay off", "--dead m2"]);
         assert_ne!(w.try_sh("m1", IS_SERVING, 20).0, 0, "a refusal changes nothing");
+
         w.mfsctl(&["failover", "--force", "--dead", "m2"], TIMEOUT_SECS)
             .assert_exit(0)
             .assert_output(&["m1 serves"]);
@@ -293,6 +306,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             w.lab().boot(node).unwrap();
             w.lab().wait_for_ssh(node, Duration::from_secs(120)).unwrap();
         }
+
         wait_until_ready_to_take_over(w, "m2");
         assert_passive(w, "m2");
         w.wait_until("cl", "cat /mnt/mfs/numbers >/dev/null", 180);
@@ -389,6 +403,7 @@ fn switch_over_with_slow_save(w: &LabWorld) -> String {
         &from,
         "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha",
     );
+
     // Whether a switchover skips the final save depends on measured times. It never does so after
     // an interrupted save.
     w.sh(
@@ -396,6 +411,7 @@ fn switch_over_with_slow_save(w: &LabWorld) -> String {
         "cd /data/drbd/mfs && touch metadata.mfs.back.tmp && chown --reference=. \
          metadata.mfs.back.tmp",
     );
+
     let began_at = w.sh(&to, "date +%s");
     // mfsmaster has the nice value -19. Without real-time priority, the script could not stop it
     // again before the save has ended.
@@ -404,6 +420,7 @@ fn switch_over_with_slow_save(w: &LabWorld) -> String {
         &format!("chrt -f 50 setsid -f sh -c '{THROTTLE_MASTER}' >/dev/null 2>&1 </dev/null"),
     );
     w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
+
     let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");
     let stop_seconds: Option<f64> = said
         .split_once("mfsmaster stopped [+")
@@ -414,6 +431,7 @@ fn switch_over_with_slow_save(w: &LabWorld) -> String {
         "the save did not outlast STOP_WAIT:\n{said}"
     );
     assert!(!said.contains("killing"), "{said}");
+
     let start = w.sh(
         &to,
         &format!(
@@ -435,6 +453,7 @@ fn abandon_write_lock(w: &LabWorld) {
         "mkdir -p /mnt/second && mfsmount /mnt/second -H mfsmaster && echo first \
          >/mnt/second/locked",
     );
+
     let inode = w.sh("cl", "stat -c %i /mnt/second/locked");
     w.sh("cs", "pkill -STOP -x mfschunkserver");
     w.sh("cl", "setsid sh -c 'echo second >>/mnt/second/locked' >/dev/null 2>&1 </dev/null &");

@@ -38,6 +38,7 @@ pub fn assert_survives_power_cut(w: &LabWorld, lost: &str, survivor: &str) {
     let expected_exit = if lost == active_master(w) { 3 } else { 0 };
     w.mfsctl(&["ok-to-stop", lost], 120).assert_exit(expected_exit);
     w.lab().cut_power(lost).unwrap();
+
     let begin = Instant::now();
     write_files(w, &format!("without-{lost}"));
     println!(
@@ -45,12 +46,14 @@ pub fn assert_survives_power_cut(w: &LabWorld, lost: &str, survivor: &str) {
         begin.elapsed().as_secs_f64()
     );
     w.sh(survivor, "mfs-ha await serving 5");
+
     let (code, text) = w.try_sh(
         "cl",
         "echo 3 >/proc/sys/vm/drop_caches && sha256sum -c --quiet /root/checksums",
         TIMEOUT_SECS,
     );
     assert!(code == 0, "files are lost without {lost}: {text}");
+
     w.lab().boot(lost).unwrap();
     w.wait_until_healthy(TIMEOUT_SECS);
 }

@@ -36,12 +36,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         expect_warm_promotion(&runner, promoted, || SWITCHOVER(&runner, &active)).unwrap();
         assert_eq!(w.sh(promoted, attributes), cold);
         assert_group_commit_active(w, WRITER_NODE);
+
         w.sh(
             promoted,
             "journalctl -t mfs-ha | grep 'clients admitted: 3 of 3 chunkservers have registered' \
              && ! ip xfrm policy | grep block",
         );
         w.sh(promoted, "mfsmaster test && ! mfsmaster -f start");
+
         // A reload must read the real configuration.
         let setting = "auth: chaos-auth-code, master: {CHUNKS_LOOP_MIN_TIME: 77}";
         w.edit_inventory("auth: chaos-auth-code", setting);
@@ -134,6 +136,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             SWITCHOVER(&runner, &active)
         })
         .unwrap();
+
         let setting = "\nmoosefs: {auth: chaos-auth-code, master: {CHANGELOG_SAVE_MODE: 0}} #";
         let run_with_setting =
             |args: &[&str]| w.mfsctl_with_inventory_edit("\nmoosefs:", setting, args, 300);
@@ -174,6 +177,7 @@ fn clients_are_admitted_without_the_agent(w: &mut LabWorld) {
         124,
         "the connection is neither accepted nor refused"
     );
+
     let waited = w.wait_until(WRITER_NODE, &can_connect, 12);
     println!("  the port opened after {:.1} s", waited.as_secs_f64());
     w.sh(&active, "pkill -CONT -f 'program restart-maste[r]'");

@@ -33,6 +33,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let pem = identity.pem().trim_end().replace('\n', "\n    ");
         w.edit_inventory("ca: PEM", &format!("ca: |\n    {pem}"));
         w.boot_lab();
+
         let listen = |port| w.listen_at_gateway(port);
         let down = Arc::new(AtomicBool::new(false));
         let manners = MailServerBehaviour {
@@ -77,6 +78,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             run.stdout,
             run.stderr
         );
+
         let tested: Vec<ReceivedMail> = alert_receivers()
             .tls
             .mails()
@@ -88,6 +90,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "{tested:?}"
         );
         assert_eq!(alert_receivers().plain.mails().len(), 2, "the second account is tried too");
+
         alert_receivers().mail_is_down.store(true, Ordering::Relaxed);
         let run =
             w.mfsctl(&["notify", "test", "--limit", "m2", "--format", "json"], 120).assert_exit(1);
@@ -104,6 +107,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until("m1", "grep -rq 'before the power cut' /var/lib/mfs-alert/queue", 30);
         w.lab().cut_power("m1").unwrap();
         alert_receivers().mail_is_down.store(false, Ordering::Relaxed);
+
         let mail = wait_for_mail("m2: became the active master in", 240);
         assert!(mail.contains("m1 cannot be seen"), "{mail}");
         let all: String = alert_receivers().tls.mails().iter().map(ReceivedMail::text).collect();
@@ -111,6 +115,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             all.contains("this node has the witnesses' votes") && all.contains("replication lost"),
             "{all}"
         );
+
         wait_for_webhook_post("became the active master in", 30);
         let run = w
             .mfsctl(&["notify", "test"], 120)
@@ -158,6 +163,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{node}"
             );
         }
+
         w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do: all 3 hosts"]);
         w.mfsctl(&["notify", "test"], 20)
             .assert_exit(2)

@@ -49,6 +49,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&standby, "echo half >/etc/mfs/.mfsctl.aB3xYz");
         assert_all_commands_report(w, &["master-at-boot", "secret-readable"], 1);
         assert_reports(w, "doctor", &["leftovers"]);
+
         let report = w.mfsctl(&["doctor", "--fix", "--dry-run"], TIMEOUT_SECS).assert_exit(0);
         report.assert_output(&[
             "keep moosefs-master from starting at boot",
@@ -88,6 +89,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "cs",
             "sed -i 's/^AUTH_CODE.*/AUTH_CODE = somebody-elses/' /etc/mfs/mfschunkserver.cfg",
         );
+
         // The chunkserver is still connected, but would be rejected after its next start.
         apply_remedy(w, "auth-code-unread");
         w.sh(
@@ -97,11 +99,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cs", "systemctl restart moosefs-chunkserver");
         wait_for_finding(w, "auth-code-differs", 120);
         assert_all_commands_report(w, &["auth-code-differs"], 2);
+
         let text = w.mfsctl(&["doctor", "-v"], TIMEOUT_SECS).assert_exit(1);
         assert!(
             !format!("{}{}", text.stdout, text.stderr).contains("somebody-elses"),
             "a secret is shown"
         );
+
         apply_remedy(w, "auth-code-differs");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
@@ -116,10 +120,12 @@ pub const SCENARIOS: &[LabScenario] = &[
             .find(|f| f["id"] == "clock-skew")
             .unwrap()
             .clone();
+
         assert!(
             skew["host"] == "cl" && skew["measured"].as_str().unwrap().contains("s ahead"),
             "{skew}"
         );
+
         w.lab().shift_clock("cl", -90).unwrap();
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
@@ -131,6 +137,7 @@ pub const SCENARIOS: &[LabScenario] = &[
              dport 9422 drop",
         );
         assert_reports(w, "doctor", &["port-blocked"]);
+
         let report = w.mfsctl(&["doctor", "--format", "json"], TIMEOUT_SECS).assert_exit(1).json();
         let port =
             report["ports"].as_array().unwrap().iter().find(|p| p["port"] == 9422).unwrap().clone();
@@ -138,6 +145,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             port["from"] == "cl" && port["found"] == "timeout" && port["as_expected"] == false,
             "{port}"
         );
+
         apply_nft_rules(w, "delete table bridge doctor");
         // A refused connection is distinguished from a dropped one.
         w.sh("cs", "systemctl stop moosefs-chunkserver");
@@ -145,6 +153,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let port =
             report["ports"].as_array().unwrap().iter().find(|p| p["port"] == 9422).unwrap().clone();
         assert!(port["found"] == "refused" && port["expected"]["state"] == "closed", "{port}");
+
         w.sh("cs", "systemctl start moosefs-chunkserver");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),

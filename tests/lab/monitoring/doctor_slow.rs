@@ -93,6 +93,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "while :; do dd if=/dev/zero of=/mnt/mfs/large bs=64k count=64 conv=fsync; done",
         );
         assert_first_cause(w, "slow-network", "cl2", "of the packets from this node are lost");
+
         w.sh("cl2", &format!("tc qdisc del dev {interface} root"));
         stop_load(w, "cl2");
     }),
@@ -138,11 +139,13 @@ while True:
  for b in blocks: b[random.randrange(1 << 20)] = 1
 "#
         );
+
         w.sh("cs1", &format!("cat >/root/hog.py <<'END'\n{hog}END"));
         start_load(w, "cs1", "", "python3 /root/hog.py");
         // Until it has all that memory, it only computes.
         w.wait_until("cs1", "test -e /root/hog.swaps", MAX_LOAD_SECS.into());
         assert_first_cause(w, "slow-swap", "cs1", "the node is swapping");
+
         stop_load(w, "cs1");
         w.sh("cs1", "swapoff /swap && rm /swap");
     }),
@@ -162,6 +165,7 @@ while True:
             "setsid timeout 150 sh -c 'while :; do for i in 1 2 3 4 5 6 7 8; do date >/mnt/mfs/$i; \
              done; sleep 1; done' >/dev/null 2>&1 </dev/null &",
         );
+
         // A chunkserver reports statistics for whole minutes.
         wait_for_first_cause(w, "disk-slow", "cs2", 130);
         assert_first_cause(w, "disk-slow", "cs2", "/mnt/mfs1 takes");

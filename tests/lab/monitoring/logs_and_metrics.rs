@@ -41,11 +41,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
         w.wait_until("m2", "systemctl is-active keepalived", 60);
         w.wait_until("m2", "journalctl -t mfs-ha | grep 'seeing: after'", 10);
+
         let ran = w.mfsctl(&["logs", "--since", &since, "--format", "json"], 120).assert_exit(0);
         let lines: Vec<serde_json::Value> =
             ran.stdout.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
         let times: Vec<&str> = lines.iter().map(|l| l["time"].as_str().unwrap()).collect();
         assert!(times.is_sorted(), "not in the order of time: {times:?}");
+
         let at = |node: &str, part: &str| {
             let fits = |l: &serde_json::Value| {
                 l["node"] == node && l["message"].as_str().is_some_and(|m| m.contains(part))
@@ -55,6 +57,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 .position(fits)
                 .unwrap_or_else(|| panic!("nothing of {node} says {part:?}:\n{}", ran.stdout))
         };
+
         let before = at("m2", "seeing: before");
         let after = at("m2", "seeing: after");
         let stopped = lines
@@ -65,6 +68,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             before < stopped && before < after && stopped < after,
             "{before} {stopped} {after}"
         );
+
         // The text format names the node and shows only the matching lines.
         let text = w
             .mfsctl(&["logs", "m2", "--since", &since, "--unit", "ha", "--grep", "seeing:"], 120)
@@ -105,6 +109,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             wait_for_line(&lines, &format!("seeing: new on {node}"), Duration::from_secs(20));
             assert!(begin.elapsed() < Duration::from_secs(20), "{node}: {:?}", begin.elapsed());
         }
+
         w.wait_until("m1", "pgrep -f 'journalctl.*--no-tai[l]'", 10);
         send_signal(&follow, "INT");
         wait_for_exit(follow, Duration::from_secs(20), &["logs", "--follow"]).assert_exit(0);
@@ -126,10 +131,12 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert!(begin.elapsed() < Duration::from_secs(90), "nothing was gathered:\n{page}");
             thread::sleep(Duration::from_millis(500));
         };
+
         assert!(
             http_get("/healthz").starts_with("HTTP/1.1 200 ")
                 && http_get("/").starts_with("HTTP/1.1 404 ")
         );
+
         let status =
             w.mfsctl(&["status", "--format", "json", "--exit-zero"], 120).assert_exit(0).json();
         let metrics = parse_metrics(&page);
@@ -142,6 +149,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 reachable
             );
         }
+
         let told = &status["report"]["master"]["report"];
         assert_eq!(value("mfs_master_up{cluster=\"seeing\"}"), 1.0);
         assert_eq!(
@@ -152,6 +160,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             value("mfs_cluster_healthy{cluster=\"seeing\"}"),
             f64::from(u8::from(status["healthy"] == true))
         );
+
         let connected = told["chunkservers"]
             .as_array()
             .unwrap()
@@ -164,6 +173,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .count();
         assert_eq!(shown, connected);
         assert!(value("mfs_exporter_snapshot_age_seconds{cluster=\"seeing\"}") < 60.0);
+
         send_signal(&exporter, "TERM");
         wait_for_exit(exporter, Duration::from_secs(20), &["exporter"]).assert_exit(0);
         assert!(TcpStream::connect(EXPORTER_ADDRESS).is_err(), "it still listens");
@@ -184,11 +194,13 @@ pub const SCENARIOS: &[LabScenario] = &[
                 .any(|m| m["node"] == "cs2" && m["what"] == "everything"),
             "{missing}"
         );
+
         let unpacked = Command::new("tar")
             .args(["-xzf", &path, "-C", &dir.display().to_string()])
             .status()
             .unwrap();
         assert!(unpacked.success());
+
         let mut files = BTreeMap::new();
         read_files_recursively(&dir, &mut files);
         for part in [
@@ -206,11 +218,13 @@ pub const SCENARIOS: &[LabScenario] = &[
                 files.keys()
             );
         }
+
         for (name, text) in files.iter().filter(|(name, _)| !name.ends_with(".gz")) {
             SECRETS
                 .iter()
                 .for_each(|secret| assert!(!text.contains(secret), "{name} holds {secret}"));
         }
+
         w.mfsctl(&["support-bundle", "--to", &path], 60).assert_exit(2).assert_output(&["already"]);
         // The logs of the other nodes are still available too.
         let ran = w

@@ -82,9 +82,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "scripts-old");
         w.sh(&node, "rm /usr/local/sbin/mfs-ha");
         apply_remedy(w, "takeover-unasked");
+
         let drop_in = "/etc/systemd/system/moosefs-master.service.d/mfs-ha.conf";
         w.sh(&node, &format!("test -e {drop_in} && rm {drop_in} && systemctl daemon-reload"));
         apply_remedy(w, "master-unguarded");
+
         // As MooseFS's own packages have it.
         let unit = "/etc/systemd/system/moosefs-master.service";
         w.sh(
@@ -298,6 +300,7 @@ pub fn apply_remedy(w: &LabWorld, id: &str) {
                 run_remedy_command(w, &host, command);
             }
         }
+
         assert!(
             begin.elapsed() < REMEDY_TIMEOUT,
             "{id}: told and gone not within {REMEDY_TIMEOUT:?}, after {commands_run:?}"

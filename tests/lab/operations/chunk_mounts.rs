@@ -21,6 +21,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cs", "systemctl stop moosefs-chunkserver && umount /tank && sync");
         w.lab().cut_power("cs").unwrap();
         w.lab().boot("cs").unwrap();
+
         // The other disk keeps working.
         write_files(w, "unmounted");
         w.mfsctl(&["status"], 240).assert_exit(1).assert_output(&["/tank"]);
@@ -28,6 +29,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             w.mfsctl(PROVISION, RESTORE_TIMEOUT_SECS).assert_output(&["/tank is not mounted"]);
         assert_ne!(refused.code, Some(0));
         assert_eq!(w.sh("cs", "ls -A /tank").trim(), "");
+
         w.sh("cs", "mount -o loop /var/tank.img /tank && systemctl restart moosefs-chunkserver");
         verify_files(w, "mounted");
         verify_files(w, "unmounted");

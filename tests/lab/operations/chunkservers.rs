@@ -36,6 +36,7 @@ pub const SCENARIOS: &[LabScenario] = &[
              >/mnt/mfs/three/file && sync",
         );
         wait_until_fully_replicated(w);
+
         let refused = w
             .mfsctl(&["node", "remove", "cs2", "--accept", "witnesses", "--yes"], 120)
             .assert_exit(3);
@@ -62,6 +63,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let remove = ["disk", "remove", "cs1", "/mnt/mfs2", "--yes"];
         let mut child = w.spawn_mfsctl(&w.inventory_arg(), &remove);
         w.wait_until("cs1", "grep -q '^\\*/mnt/mfs2' /etc/mfs/mfshdd.cfg", 120);
+
         // Other operators can work while the data moves.
         w.wait_until_unlocked(["m1", "m2"]);
         assert!(child.try_wait().unwrap().is_none(), "it has ended");
@@ -77,6 +79,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(4)
             .assert_output(&["somebody has cancelled its removal"]);
         assert_eq!(w.sh("cs1", "grep -c '^\\*' /etc/mfs/mfshdd.cfg || :").trim(), "0");
+
         wait_until_fully_replicated(w);
         let ran = w.mfsctl(&["disk", "remove", "cs1", "/mnt/mfs2", "--yes"], 1500).assert_exit(0);
         let ran = ran.assert_output(&[
@@ -93,6 +96,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(3)
             .assert_output(&["mfsctl disk add cs1 /mnt/mfs2"]);
         w.edit_inventory(TWO_DISKS, "");
+
         // The node remembers the disk's mount point for as long as the inventory lists the disk.
         w.mfsctl(&["provision", "--yes"], 300)
             .assert_exit(0)
@@ -106,16 +110,19 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_output(&["not connected: cs3"]);
         w.sh("cs3", "systemctl start moosefs-chunkserver");
         wait_until_fully_replicated(w);
+
         let mut child = w.spawn_mfsctl(&w.inventory_arg(), &["node", "remove", "cs2", "--yes"]);
         w.wait_until("cs2", "grep -q '^\\*/mnt/mfs1' /etc/mfs/mfshdd.cfg", 120);
         child.kill().unwrap();
         child.wait().unwrap();
+
         let mut child = w.spawn_mfsctl(&w.inventory_arg(), &["node", "remove", "cs2", "--yes"]);
         let begin = Instant::now();
         while w.try_sh("cs2", "systemctl is-active -q moosefs-chunkserver", 20).0 == 0 {
             assert!(begin.elapsed() < Duration::from_secs(1500), "its data do not go elsewhere");
             thread::sleep(Duration::from_secs(1));
         }
+
         println!("  its data were elsewhere after {:.0} s", begin.elapsed().as_secs_f64());
         child.kill().unwrap();
         child.wait().unwrap();
@@ -132,6 +139,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "0",
             "the master forgot it"
         );
+
         w.sh("cs2", "! systemctl is-enabled -q moosefs-chunkserver");
         w.sh(
             "cs2",
@@ -142,6 +150,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         for master in ["m1", "m2"] {
             w.sh(master, "! grep -q 172.16.6.44 /etc/mfs-ha.conf");
         }
+
         w.mfsctl(&["node", "remove", "cs2", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["provision", "--yes"], 300)
             .assert_exit(3)

@@ -47,6 +47,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         thread::sleep(Duration::from_millis(400));
         w.lab().cut_power("cl").unwrap();
         command.wait().unwrap();
+
         // Another node restores the rest.
         let rest = w.mfsctl(&["trash", "restore", "/project"], TIMEOUT_SECS);
         assert!(
@@ -55,6 +56,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "{}",
             rest.stderr
         );
+
         w.lab().boot("cl").unwrap();
         w.lab().wait_for_ssh("cl", Duration::from_secs(120)).unwrap();
         w.wait_until(
@@ -63,6 +65,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             120,
         );
         assert_eq!(run_on_client(w, CHECKSUM_PROJECT), before);
+
         for node in ["m1", "m2", "cs", "cl"] {
             w.sh(node, "! grep mfsctl /proc/mounts; test ! -e /run/mfsctl-admin");
         }
@@ -72,6 +75,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         const ADMIN: &str = "exports: [{network: \"*\", path: /, options: [rw, alldirs, maproot=0, \
                              admin]}]\n\
                              clients:\n";
+
         let accept = ["--accept", "storage-classes"];
         w.edit_inventory("clients:\n", ADMIN);
         w.mfsctl(&["provision", "--only", "master-config,serving", "--yes"], 600).assert_exit(0);
@@ -85,6 +89,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(3)
             .assert_output(&["missing: S", "--accept storage-classes"]);
         w.mfsctl(&[&["class", "create", "fast", "S"], &accept[..]].concat(), 120).assert_exit(0);
+
         let set = ["class", "set", "fast", "/fast", "--recursive"];
         w.mfsctl(&set, 120).assert_exit(3).assert_output(&[
             "0 instead of 1 replicas on chunkservers with its labels, missing: S (1 files)",

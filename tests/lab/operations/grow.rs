@@ -60,6 +60,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         child.wait().unwrap();
         w.sh(active, "rm -f /usr/local/sbin/lvextend; pkill -x sleep || :");
         assert_eq!(volume_and_device_sizes(w, active).0, 512 << 20, "one volume only");
+
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(3).assert_output(&["mfsctl grow"]);
         // DRBD's metadata is still at the old end of the volume and must be found there.
         w.lab().cut_power(standby).unwrap();
@@ -67,6 +68,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_both_up_to_date(w);
         apply_remedy(w, "volume-sizes-differ");
         assert_volume_size(w, 640);
+
         w.mfsctl(&["provision", "--dry-run"], 300)
             .assert_exit(3)
             .assert_output(&["masters.size is 512.0 MiB"]);
@@ -88,6 +90,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.lab().cut_power(standby).unwrap();
         println!("  the standby's power was cut, {}", w.sh(active, "drbd"));
         w.lab().boot(standby).unwrap();
+
         let run = wait_for_exit(child, Duration::from_secs(900), &args);
         println!(
             "  grow ended with {:?}; {} after its boot",
@@ -97,6 +100,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_both_up_to_date(w);
         w.mfsctl(&args, 600).assert_exit(0);
         assert_volume_size(w, 832);
+
         w.sh(active, "drbdadm verify mfs");
         w.wait_until(active, "! drbd | grep -q cs:Verify", 600);
         let wrong = w.sh(active, "{ drbd; cat /proc/drbd; } | grep -o -m 1 'oos:[0-9]*'");
@@ -111,6 +115,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "ext4",
         ]);
         w.sh("m2", "wipefs -qa /dev/ubdc");
+
         let add = ["grow", "--disk", "/dev/ubdc", "--size", "1200MiB", "--yes"];
         w.mfsctl(&add, 120)
             .assert_exit(3)
@@ -119,6 +124,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(0)
             .assert_output(&["size: 1200MiB"]);
         assert_volume_size(w, 1200);
+
         w.edit_inventory("size: 832MiB", "size: 1200MiB");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
         assert!(
@@ -140,6 +146,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         wait_until_both_up_to_date(w);
         enlarge_first_disk(w, active);
+
         // Simulate an interruption after the partition table was written but before the kernel was
         // informed.
         w.sh(active, "echo size=4190208 | sfdisk -q --no-reread --no-tell-kernel -N 1 /dev/ubdb");
@@ -149,6 +156,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "size: 1600MiB",
         ]);
         assert_volume_size(w, 1600);
+
         for node in ["m1", "m2"] {
             let table = w.sh(node, "sfdisk -d /dev/ubdb");
             assert!(
@@ -156,6 +164,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{node}: {table}"
             );
         }
+
         w.edit_inventory("size: 1200MiB", "size: 1600MiB");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_nothing_to_do();

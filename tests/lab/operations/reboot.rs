@@ -32,6 +32,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let standby = standby_master(w);
         let old_ids = read_boot_ids(w);
         install_recorder(w, &["cl"], "", &[]);
+
         let client = RecorderRun::start(w, "cl", "cl", "reboot".to_owned());
         let log_boot_id = "cat /proc/sys/kernel/random/boot_id >>/root/hook-calls";
         let update = ["reboot", "--yes", "--before", log_boot_id, "--after", log_boot_id];
@@ -54,6 +55,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{node}"
             );
         }
+
         assert_eq!(active_master(w), standby);
         let status = w.mfsctl(&["status", "-v"], 120).assert_exit(0).stdout;
         assert!(!status.contains("reboot"), "{status}");

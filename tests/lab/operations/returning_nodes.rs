@@ -101,6 +101,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(0)
             .assert_output(&["done: c1:/mnt/mfs2 has left"]);
         w.edit_inventory("/dev/ubdc", "/dev/ubdd");
+
         let refused =
             w.mfsctl(&add, 300).assert_exit(4).assert_output(&["/dev/ubdc has these chunks"]);
         let way_out = refused.stderr.split('`').find(|part| part.starts_with("wipefs "));
@@ -109,12 +110,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("  c1: {way_out}");
         w.sh("c1", way_out);
         w.mfsctl(&add, 300).assert_exit(0).assert_output(&["done: c1 uses /mnt/mfs2"]);
+
         // The kernel may mistake the superblock for a partition table: see
         // `BlockDeviceFacts::is_same_device`.
         assert_eq!(
             w.sh("c1", "findmnt -no SOURCE /mnt/mfs2").trim().trim_end_matches(char::is_numeric),
             "/dev/ubdd"
         );
+
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         verify_checksums(w, "c1");
     }),

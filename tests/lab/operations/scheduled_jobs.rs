@@ -47,6 +47,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "Last verification: 2",
             "shop-auto-2",
         ]);
+
         let metric =
             r#"mfs_job_last_success_timestamp_seconds{cluster="jobs",name="backup",node="c2"}"#;
         w.mfsctl(&["status", "--format", "prometheus"], 120).assert_output(&[metric]);
@@ -64,11 +65,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("c2", "sync");
         w.lab().cut_power("c2").unwrap();
         assert_alerts(w, earlier, &["chunkserver-away"]);
+
         let standby = standby_master(w);
         w.wait_until(&standby, r#"grep -q '"is_reported":true' /run/mfs-jobs/state.json"#, 30);
         w.sh(peer_of(&standby), "mfs-ha yield 60 test && sleep 6 && mfs-ha let-go");
         w.wait_until(&standby, "mfs-ha await serving 5", 60);
         w.sh(peer_of(&standby), "mfs-ha unyield");
+
         // Long enough for a third alert.
         thread::sleep(Duration::from_secs(65));
         w.lab().boot("c2").unwrap();
@@ -99,6 +102,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         // alone.
         web_servers(w);
         w.wait_until_healthy(300);
+
         let first = active_master(w);
         let second = standby_master(w);
         install_recorder(w, &["cl"], "", &[]);
@@ -109,6 +113,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             read_record(w, &second, "verify").resume_at > 0
         });
         w.mfsctl(&["failover", "--yes"], 300).assert_exit(0);
+
         let (code, output) =
             w.try_sh(&second, "until drbd | grep -q cs:VerifyS; do sleep 0.05; done", 50);
         assert_eq!(code, 0, "the verification does not start: {output}");
@@ -154,6 +159,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             if lost != "c2" {
                 w.sh("c2", "systemctl kill -s CONT mfs-job@backup");
             }
+
             w.lab().boot(&lost).unwrap();
             wait_for("the backup is repeated", 120, || {
                 read_record(w, "c2", "backup@c2").last_success != previous
@@ -175,6 +181,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         web_servers(w);
         w.wait_until_healthy(300);
         write_files(w, "last");
+
         let written_at: i64 = w.sh("c2", "date +%s").trim().parse().unwrap();
         wait_for("the timer makes a backup", 120, || {
             read_record(w, "c2", "backup@c2").last_success.unwrap().time > written_at + 5
@@ -199,6 +206,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "! ls /var/backups/mfs/jobs-* && systemctl start keepalived mfs-ha-agent mfs-ha",
             );
         }
+
         restore_chosen_source(w, &list_restore_sources(w), &[])
             .assert_output(&[":/var/backups/mfs/jobs-2"]);
         w.mfsctl(PROVISION, 900).assert_exit(0);
@@ -224,6 +232,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{node}"
             );
         }
+
         let oldest =
             format!("c2:{}", w.sh("c2", "ls -d /var/backups/mfs/jobs-*/ | head -n 1").trim());
         w.mfsctl(&["restore-meta", "--rehearse", "--from", &oldest], 300)

@@ -38,6 +38,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--limit", "m2", "--yes"], TIMEOUT_SECS)
             .assert_exit(3)
             .assert_output(&["could no longer communicate"]);
+
         let ran = w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         println!("  changed in {:.0} s", ran.elapsed.as_secs_f64());
         assert_eq!(
@@ -62,6 +63,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             text,
             "nothing was agreed to"
         );
+
         let client = RecorderRun::start(w, "cl", "cl", "rotated".to_owned());
         let before = restart_and_disconnect_fingerprint(w);
         let ran = w.mfsctl(&["rotate-secrets", "--yes"], TIMEOUT_SECS).assert_exit(0);
@@ -72,6 +74,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "mfsmaster was restarted, or DRBD's connection was lost"
         );
         assert_client_undisturbed(&client, "rotated");
+
         let new = inventory_secrets(w);
         assert!(
             MANUAL_REPLACEMENTS.iter().all(|(_, old)| !new.contains(&(*old).to_owned())),
@@ -84,6 +87,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             ran.stderr
         );
         assert_secrets_deployed(w, &new.iter().map(String::as_str).collect::<Vec<_>>());
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
         let told = w.mfsctl(&["status", "-v"], 120);
         assert!(!told.stdout.contains("AUTH_CODE"), "{}", told.stdout);
@@ -107,6 +111,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 point.clone()
             };
             let begin = Instant::now();
+
             while w.try_sh(node, &when, 20).0 != 0 {
                 assert!(
                     begin.elapsed() < Duration::from_secs(TIMEOUT_SECS),
@@ -114,10 +119,12 @@ pub const SCENARIOS: &[LabScenario] = &[
                 );
                 thread::sleep(Duration::from_millis(100));
             }
+
             child.kill().unwrap();
             wait_for_exit(child, Duration::from_secs(10), &["rotate-secrets"]);
             assert!(client.wait_for_progress(Duration::from_secs(60)));
             w.wait_until_unlocked(["m1", "m2"]);
+
             // The other master also accepts every chunkserver, whichever code it has by now,
             // including one that is just starting.
             if number == 1 {
@@ -137,6 +144,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 w.mfsctl(words, TIMEOUT_SECS).assert_exit(0);
                 assert_client_undisturbed(&client, &format!("killed at {node}"));
             }
+
             assert_secrets_deployed(w, &[&inventory_secrets(w)[0]]);
             w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
         }
@@ -152,6 +160,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "the old one is valid too"
         );
         assert_client_undisturbed(&client, "password");
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         for master in ["m1", "m2"] {
             assert_eq!(w.sh(master, "grep -c password= /etc/mfs/mfsexports.cfg").trim(), "1");
@@ -160,6 +169,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "0"
             );
         }
+
         w.sh("cl", "touch /mnt/mfs/written && sync -f /mnt/mfs/written");
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),

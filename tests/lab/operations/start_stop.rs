@@ -76,11 +76,13 @@ fn ok_to_stop_refuses_with_goal_one(w: &mut LabWorld) {
         (&"safe".into(), &0.into()),
         "{safe:#}"
     );
+
     w.sh(
         "cl1",
         "mkdir /mnt/mfs/one && mfssetgoal 1 /mnt/mfs/one && echo single >/mnt/mfs/one/file && sync \
          /mnt/mfs/one/file",
     );
+
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let run = w.mfsctl(&["ok-to-stop", "cs1"], 120);
@@ -99,12 +101,14 @@ fn everything_stops(w: &mut LabWorld) {
         "stop moosefs-chunkserver",
         "stop mfsmaster",
     ]);
+
     let run = w
         .mfsctl(STOP, TIMEOUT_SECS)
         .assert_exit(0)
         .assert_output(&["metadata-stored-whole", "done: stop chaos"]);
     println!("  stopped in {:.0} s", run.elapsed.as_secs_f64());
     assert_cluster_stopped(w);
+
     w.mfsctl(STOP, 180).assert_exit(0).assert_nothing_to_do();
     w.mfsctl(&["status", "--format", "json"], 120)
         .assert_exit(1)
@@ -112,6 +116,7 @@ fn everything_stops(w: &mut LabWorld) {
     w.mfsctl(&["ha", "status", "--format", "json"], 120)
         .assert_exit(1)
         .assert_output(&["stopped on purpose since 20"]);
+
     // Give keepalived the time to elect a master.
     thread::sleep(Duration::from_secs(10));
     assert_cluster_stopped(w);
@@ -130,6 +135,7 @@ fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
             180,
         );
     }
+
     thread::sleep(Duration::from_secs(10));
     for master in ["m1", "m2"] {
         assert_ne!(
@@ -138,12 +144,14 @@ fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
             "{master} began to serve after the boot"
         );
     }
+
     let run = w
         .mfsctl(START, TIMEOUT_SECS)
         .assert_exit(0)
         .assert_output(&["no-chunk-missing", "done: start chaos"]);
     println!("  started in {:.0} s", run.elapsed.as_secs_f64());
     assert_files_unchanged(w);
+
     w.mfsctl(START, 180).assert_exit(0).assert_nothing_to_do();
     w.wait_until_healthy(120);
 }
@@ -162,6 +170,7 @@ fn stop_and_start_one_chunkserver(w: &mut LabWorld) {
     ]);
     w.sh("cs2", "pgrep -x mfschunkserver");
     assert_files_unchanged(w);
+
     w.mfsctl(&["start", "cs1", "--yes"], TIMEOUT_SECS)
         .assert_exit(0)
         .assert_output(&["chunkservers-seen"]);
@@ -186,6 +195,7 @@ fn unsafe_stops_are_refused(w: &mut LabWorld) {
     w.mfsctl(&["ok-to-stop", "cs1", "cs2"], 120)
         .assert_exit(3)
         .assert_output(&["chunks-lost", "witnesses"]);
+
     // While DRBD is out of sync, the cluster is not stopped.
     w.sh("m2", "drbdadm disconnect mfs");
     w.mfsctl(STOP, 180)
@@ -194,11 +204,13 @@ fn unsafe_stops_are_refused(w: &mut LabWorld) {
     w.sh("m1", "pgrep -x mfsmaster");
     w.sh("m2", "drbdadm connect mfs");
     wait_until_masters_healthy(w);
+
     // During a hold, nothing is stopped behind the back of the operator who set it.
     w.mfsctl(&["ha", "hold", "--for", "10m", "--reason", "cabling"], 120).assert_exit(0);
     w.mfsctl(STOP, 180).assert_exit(3).assert_output(&["paused", "cabling"]);
     w.mfsctl(&["ha", "release", "--yes"], 120).assert_exit(0);
     wait_until_masters_healthy(w);
+
     // An unreachable node also prevents the stop.
     w.lab().cut_power("cl2").unwrap();
     w.mfsctl(STOP, 180).assert_exit(3).assert_output(&["cl2", "--skip-unreachable"]);
@@ -218,10 +230,12 @@ fn rolling_restarts(w: &mut LabWorld) {
     let run = w.mfsctl(&["restart", "chunkservers", "--yes"], 1200).assert_exit(0);
     println!("  three chunkservers restarted in {:.0} s", run.elapsed.as_secs_f64());
     assert!(before.iter().zip(start_times(w)).all(|(old, new)| *old != new));
+
     wait_until_fully_replicated(w);
     let pid = w.sh("m1", "pgrep -x mfsmaster | head -n 1");
     w.mfsctl(&["restart", "masters", "--yes"], TIMEOUT_SECS).assert_exit(0);
     assert_ne!(w.sh("m1", "pgrep -x mfsmaster | head -n 1"), pid);
+
     wait_until_masters_healthy(w);
     assert_files_unchanged(w);
 }
@@ -236,6 +250,7 @@ fn interrupted_restart(w: &mut LabWorld) {
         while w.try_sh("cs1", "systemctl -q is-active moosefs-chunkserver", 20).0 == 0 {
             assert!(begin.elapsed() < Duration::from_secs(120), "it was not seen stopped");
         }
+
         assert!(
             std::process::Command::new("kill")
                 .args(["-s", signal, &child.id().to_string()])
@@ -244,17 +259,21 @@ fn interrupted_restart(w: &mut LabWorld) {
                 .success()
         );
         assert_eq!(wait_for_exit(child, Duration::from_secs(TIMEOUT_SECS), args).code, code);
+
         if signal == "KILL" {
             w.wait_until_unlocked(["m1", "m2"]);
             w.mfsctl(args, 1200).assert_exit(0).assert_output(&["cs1: chunkserver (not running)"]);
         }
+
         w.sh("cs1", "systemctl -q is-active moosefs-chunkserver");
         wait_until_fully_replicated(w);
     }
+
     // A chunkserver that was stopped on purpose stays stopped.
     w.mfsctl(&["stop", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0);
     w.mfsctl(args, 180).assert_exit(3).assert_output(&["not connected: cs1", "mfsctl start"]);
     assert_ne!(w.try_sh("cs1", "systemctl -q is-active moosefs-chunkserver", 20).0, 0);
+
     w.mfsctl(&["start", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0);
     wait_until_fully_replicated(w);
 }
@@ -300,6 +319,7 @@ fn killed_stop_and_start_resume(w: &mut LabWorld) {
         ("while chunkservers start", "cs1", "pgrep -x mfschunkserver"),
         ("while metaloggers start", "m1", "pgrep -x mfsmetalogger"),
     ];
+
     for point in 0..stop_points.len().max(start_points.len()) {
         if let Some((name, node, condition)) = stop_points.get(point) {
             run_and_kill_when(w, STOP, name, node, condition);
@@ -342,6 +362,7 @@ fn assert_cluster_stopped(w: &LabWorld) {
         );
         assert!(code != 0 && text.trim().is_empty(), "{node}: {text}");
     }
+
     for master in ["m1", "m2"] {
         w.sh(
             master,

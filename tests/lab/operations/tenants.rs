@@ -63,6 +63,7 @@ pub const SCENARIOS: &[LabScenario] = &[
              2>&1 &",
         );
         w.wait_until("c1", "ls -l /proc/[0-9]*/fd 2>/dev/null | grep -q /mnt/mfs/kept", 30);
+
         let refused = [
             "holder (pid ",
             ", joe) has its working directory in /mnt/mfs",
@@ -71,6 +72,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         ];
         w.mfsctl(&["client", "umount", "--yes"], 120).assert_exit(3).assert_output(&refused);
         assert_eq!(mount_states(w), ["c1 /mnt/mfs well"], "a refusal changes nothing");
+
         w.sh(
             "c1",
             "killall holder 2>/dev/null || kill $(grep -lsx holder /proc/[0-9]*/comm | sed \
@@ -78,10 +80,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
         w.mfsctl(&["client", "umount", "c1", "--path", "/mnt/mfs", "--yes"], 120).assert_exit(0);
         assert_eq!(mount_states(w), ["c1 /mnt/mfs not-mounted"]);
+
         w.sh("c1", "! df /mnt/mfs | grep -q mfs#; grep -q '/mnt/mfs' /etc/fstab");
         w.mfsctl(&["client", "umount", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["client", "mount", "--yes"], 180).assert_exit(0);
         assert_eq!(w.sh("c1", "cat /mnt/mfs/kept").trim(), "kept");
+
         w.mfsctl(&["client", "mount", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["client", "umount", "--path", "/mnt/none", "--yes"], 120)
             .assert_exit(2)
@@ -117,6 +121,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "--owner",
             "1000:1000",
         ];
+
         w.mfsctl(&[&add[..], &["--dry-run"]].concat(), 120)
             .assert_exit(0)
             .assert_output(&["name: t1", "write /etc/mfs/mounts/mnt-t1.cfg"]);
@@ -125,6 +130,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             before,
             "a dry run changes nothing"
         );
+
         let ran = w.mfsctl(&[&add[..], &["--yes"]].concat(), 300).assert_exit(0);
         let password = fs::read_to_string(path_next_to_inventory(w, "secrets/tenant-t1"))
             .unwrap()
@@ -135,6 +141,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 && !ran.stdout.contains(&password)
                 && !ran.stderr.contains(&password)
         );
+
         let text = fs::read_to_string(w.inventory_path()).unwrap();
         assert!(
             text.starts_with(&before)
@@ -143,6 +150,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "{text}"
         );
         assert_eq!(mount_states(w), ["c1 /mnt/mfs well", "c2 /mnt/t1 well"]);
+
         w.sh("c2", "echo mine >/mnt/t1/file");
         assert_eq!(w.sh("c1", "cat /mnt/mfs/t1/file").trim(), "mine");
         assert_eq!(
@@ -150,6 +158,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "/mnt/mfs/t1: 2\n/mnt/mfs/t1: 3600"
         );
         assert!(w.sh("c1", "mfsgetquota -n /mnt/mfs/t1").contains("83886080"));
+
         w.sh(
             "c2",
             "[ \"$(stat -c %a /etc/mfs/mounts/mnt-t1.cfg)\" = 600 ] && ! grep -q password \
@@ -182,12 +191,14 @@ pub const SCENARIOS: &[LabScenario] = &[
             );
             assert_ne!(code, 0, "{what}: {said}");
         }
+
         // Before each write the master requires free quota for a whole chunk, so only 16 of the 80
         // MiB are usable.
         let fill = "for i in 1 2 3 4; do dd if=/dev/zero of=/mnt/t1/big$i bs=1M count=6 conv=fsync \
                     2>&1 || exit 1; done";
         let (code, said) = w.try_sh("c2", fill, 180);
         assert!(code != 0 && said.contains("quota"), "{said}");
+
         w.sh("c2", "rm -f /mnt/t1/big*");
         w.sh("c2", "echo still >/mnt/t1/file && sync /mnt/t1/file && grep -q still /mnt/t1/file");
     }),
@@ -228,6 +239,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             let _ = child.kill();
             let _ = child.wait();
         }
+
         let listed = fs::read_to_string(w.inventory_path()).unwrap().contains("name: t2");
         let args: &[&str] = if listed {
             &["tenant", "add", "t2", "--yes"]
@@ -254,6 +266,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(0)
             .assert_output(&["/t1 stays in the file system"]);
         assert_eq!(w.sh("c1", "cat /mnt/mfs/t1/file").trim(), "still");
+
         w.sh(
             "c2",
             "! grep -q /mnt/t1 /etc/fstab /proc/mounts && [ ! -e /etc/mfs/mounts/mnt-t1.cfg ]",
@@ -263,6 +276,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             !path_next_to_inventory(w, "secrets/tenant-t1").exists()
                 && !fs::read_to_string(w.inventory_path()).unwrap().contains("t1")
         );
+
         w.mfsctl(&["tenant", "remove", "t2", "--delete-data", "--yes"], 120)
             .assert_exit(3)
             .assert_output(&["--yes is not enough for this"]);
@@ -274,6 +288,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(2)
             .assert_output(&["no tenant t2"]);
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
+
         // A master that reloads its exports may drop a mount's last message. The session then
         // expires by itself.
         let mut states = mount_states(w);

@@ -47,6 +47,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "--overwrite",
             "nothing was changed",
         ]);
+
         let ran = w
             .mfsctl(
                 &[PROVISION, &["--overwrite", "m1:/dev/ubdb", "--overwrite", "m2:/dev/ubdb"]]
@@ -66,6 +67,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
         w.sh("cl1", "echo seen >/mnt/mfs/word && sync /mnt/mfs/word");
         w.wait_until("cl2", "grep -q seen /mnt/mfs/word", 60);
+
         // The rest of these files must be preserved byte for byte.
         for node in NODES {
             w.sh(
@@ -91,6 +93,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let home = w.state_dir().parent().unwrap().to_owned();
         let file = home.join("new.yaml").display().to_string();
         let machines = ["admin@172.16.7.41", "172.16.7.42", "172.16.7.43", "172.16.7.44"];
+
         // Run inside the lab's network like an operator, with only the addresses and ssh's own
         // settings. No disk is empty any more, so the masters' disk is named.
         let init =
@@ -103,6 +106,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         )
         .assert_exit(0);
         w.mfsctl_with_inventory(&file, &["inventory", "check"], 30).assert_exit(0);
+
         let made = fs::read_to_string(file).unwrap();
         assert!(machines[1..].iter().all(|m| made.contains(m)), "{made}");
     }),
@@ -110,6 +114,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         const FILE: &str = "/var/lib/mfs/chunkserverid.mfs";
         let number = |w: &LabWorld, node| w.sh(node, &format!("od -An -tx1 {FILE}"));
         let copy = w.sh("cs1", &format!("base64 -w 0 {FILE}"));
+
         // This version of mfsmaster gives a clone that it has seen before its own id back. Other
         // versions reject the clone.
         w.sh(

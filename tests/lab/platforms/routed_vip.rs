@@ -42,6 +42,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  /usr/local/lib/lab-node | sh && sync",
             );
         }
+
         let run = w
             .mfsctl(&["provision", "--yes", "--diff", "-v"], 1200)
             .assert_exit(0)

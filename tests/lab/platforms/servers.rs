@@ -83,6 +83,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .0,
             0
         );
+
         provision.kill().unwrap();
         provision.wait().unwrap();
         w.wait_until(
@@ -121,6 +122,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 .is_some_and(|(_, deferred)| deferred.contains("keepalived")),
             "{restarted}"
         );
+
         let offer_next_release =
             "sed 's/ main$/ next/' mfsctl-moosefs.list >next.list && apt-get -q update";
         run_slow_command(
@@ -130,6 +132,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  grep moosefs-master"
             ),
         );
+
         let log =
             run_slow_command(w, "unattended-upgrade -v; rm /etc/apt/sources.list.d/next.list");
         assert!(

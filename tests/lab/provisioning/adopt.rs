@@ -102,6 +102,7 @@ pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
             run_as_operator(w, &[&["adopt"], &ADDRESSES[..], &["--output", &output]].concat(), 180)
                 .assert_exit(0);
         println!("{}{}", run.stdout, run.stderr);
+
         let run = run.assert_output(&[
             "only node2 has a failover script",
             "/mfs/drbd, but the volume is mounted at /data/drbd",
@@ -114,6 +115,7 @@ pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
             !run.stdout.contains("9WpV9odJ") && !run.stdout.contains("bqrPnf9"),
             "a secret is printed"
         );
+
         run_as_operator(w, &["inventory", "check"], 60)
             .assert_exit(0)
             .assert_output(&["6 nodes (2 masters, 2 metaloggers, 3 chunkservers, 1 client)"]);
@@ -179,6 +181,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(0)
             .assert_output(&["the old failover setup is restored"]);
         assert_eq!((["node1", "node2"].map(|node| old(w, node)), chunkservers()), before);
+
         for node in ["node1", "node2"] {
             w.sh(
                 node,
@@ -187,6 +190,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             );
             w.sh(node, "[ ! -e /usr/local/lib/mfs-ha/program ]");
         }
+
         w.wait_until("node1", "ip -o -4 addr | grep -q ' 172.16.0.47/32'", 30);
         assert_eq!(w.try_sh("node6", "cat /root/errors", 20).0, 1, "the client saw an error");
     }),
@@ -202,6 +206,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  exit 1; sleep 0.3; done",
             ),
         ];
+
         for (node, sign) in kills.into_iter().filter(|_| !has_metadata_in_mount_point(w)) {
             let mut child = spawn_as_operator(w, &["adopt", "--yes"]);
             w.wait_until(node, sign, 600);
@@ -209,18 +214,21 @@ pub const SCENARIOS: &[LabScenario] = &[
             wait_for_exit(child, Duration::from_secs(10), &["adopt"]);
             w.wait_until_unlocked(["node1", "node2"]);
         }
+
         let run = run_as_operator(w, &["adopt", "--yes"], TIMEOUT_SECS);
         println!("{}{}", run.stdout, run.stderr);
         run.assert_exit(0);
         let gap = longest_write_seconds(w);
         println!("  the longest write took {gap:.1} s");
         w.sh("node6", &format!("echo {gap} >/root/adopted"));
+
         // The hand-built masters have no arping, but the other nodes must still learn that the
         // virtual IP moved. Each message appears twice in the journal.
         let lost = "journalctl -q --no-pager --since -15min | grep -c 'mfschunkserver.*connection \
                     timed out' || :";
         let lost: u32 = w.sh("node3", lost).trim().parse().unwrap();
         assert!(lost <= 8, "a chunkserver went on asking the old master: {lost}");
+
         // A sequence number that is based on the time exceeds those of the adoption that was
         // undone.
         for node in ["node1", "node2"] {
@@ -230,6 +238,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  1000000000000 ]",
             );
         }
+
         assert_all_writes_present(w);
         w.sh(
             "node2",
@@ -318,6 +327,7 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
         30,
     );
     assert_eq!(code, 0, "{node}: {output}");
+
     let list = format!(
         "deb [signed-by=/etc/apt/keyrings/moosefs.asc] http://{}:{}/debian {} main",
         lab.spec().gateway,
@@ -325,6 +335,7 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
         lab.suite()
     );
     w.sh(node, &format!("echo '{list}' >/etc/apt/sources.list.d/moosefs.list"));
+
     let packages = match node {
         "node1" | "node2" => MASTER_PACKAGES,
         "node6" => "moosefs-client fuse3",
@@ -338,6 +349,7 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
                 path.rsplit_once('/').unwrap().0,
                 if *name == "fstab" { ">>" } else { ">" }
             );
+
             // The runbook names the network interface of the machine that it was written for.
             let text = text
                 .replace("ens160", "INTERFACE")
@@ -351,6 +363,7 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
             assert_eq!(code, 0, "{node}: {path}: {output}");
         }
     }
+
     let interface = "ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet \
                      172.16.0.*/\\1/p' | head -n 1";
     w.sh(

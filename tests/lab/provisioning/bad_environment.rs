@@ -48,6 +48,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "--overwrite m1:/dev/ubdb",
         ]);
         assert_masters_unchanged(w, &ran);
+
         // Neither `--yes` nor the name of another disk permits overwriting this one.
         w.mfsctl(&["provision", "--yes", "--overwrite", "m2:/dev/ubdb"], 120)
             .assert_exit(3)
@@ -56,6 +57,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(2)
             .assert_output(&["the inventory has no such disk"]);
         assert!(w.sh("m1", "blkid -p -o value -s LABEL /dev/ubdb").contains("precious"));
+
         w.mfsctl(&["provision", "--dry-run", "--overwrite", "m1:/dev/ubdb"], 120)
             .assert_exit(0)
             .assert_output(&[
@@ -72,11 +74,13 @@ pub const SCENARIOS: &[LabScenario] = &[
             "--overwrite m1:/dev/ubdb",
         ]);
         assert_masters_unchanged(w, &ran);
+
         w.sh(
             "m1",
             "blkdiscard -z /dev/ubdb && systemd-run -q --unit=guest sh -c 'exec sleep 600 \
              </dev/ubdb'",
         );
+
         let ran = w
             .mfsctl(&["provision", "--yes", "--overwrite", "m1:/dev/ubdb"], 120)
             .assert_exit(3)
@@ -187,6 +191,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "id plain 2>/dev/null || { useradd -m plain && cp -r /root/.ssh /home/plain/ && chown \
              -R plain: /home/plain/.ssh; }",
         );
+
         let overlay = w.lab().dir().join("overlay.yaml");
         w.mfsctl_with_file_edit(
             &overlay,
@@ -205,6 +210,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             120,
         )
         .assert_exit(0);
+
         let password = "user: operator\n  sudo_password: operator";
         w.mfsctl_with_file_edit(
             &overlay,
@@ -214,6 +220,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             120,
         )
         .assert_exit(0);
+
         let password = "user: operator\n  sudo_password: mistaken";
         let ran = w
             .mfsctl_with_file_edit(
@@ -224,6 +231,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 120,
             )
             .assert_exit(4);
+
         assert!(
             !format!("{}{}", ran.stdout, ran.stderr).contains("mistaken"),
             "a password is shown"
@@ -239,6 +247,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         )
         .assert_exit(2)
         .assert_output(&["version", "9", "3.0"]);
+
         let ran = w.mfsctl_with_inventory_edit(
             "moosefs: {auth",
             "moosefs: {version: \"4\", auth",

@@ -71,6 +71,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until("cs", "ss -Htn dst 172.16.1.48 | grep -q ':9420'", 60);
         w.wait_until("cl", "ss -Htn dst 172.16.1.48 | grep -q ':9421'", 60);
         w.sh("cl", "sleep 2; pkill -f '[m]nt/mfs/tick'");
+
         let gap = "awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { print \
                    int(most / 1e6) }' /root/ticks";
         let longest: u32 = w.sh("cl", gap).trim().parse().unwrap();
@@ -80,6 +81,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(w.sh(&active, "ip -o -4 addr show | grep -c '172.16.1.47/' || :").trim(), "0");
         assert_eq!(self::active_master(w), active, "the service did not move");
         assert!(!finding_ids(w, "status").contains("vip-earlier"));
+
         w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_nothing_to_do();
         // Add the old address again by hand.
         w.sh(
@@ -104,9 +106,11 @@ pub const SCENARIOS: &[LabScenario] = &[
              mfsmaster -o mfsdelayedinit",
         );
         w.wait_until("cl", "stat -f /srv/own", 60);
+
         let ran = w.mfsctl(&["remove-cluster", "--yes"], 240).assert_exit(3);
         ran.assert_output(&["cl has the file system mounted at /srv/own", "--unsafe small"]);
         w.sh("cl", "umount /srv/own && rmdir /srv/own && mount /mnt/mfs");
+
         // The master remembers a mount for a few more seconds.
         let end = Instant::now() + Duration::from_secs(60);
         let asked = || w.mfsctl(&["remove-cluster"], 240).assert_exit(3);
@@ -114,6 +118,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         while ran.stderr.contains("/srv/own") && Instant::now() < end {
             ran = asked();
         }
+
         ran.assert_output(&["no terminal to ask on"]);
         w.mfsctl(&["remove-cluster", "--delete-data", "--yes"], 240)
             .assert_exit(3)
@@ -130,10 +135,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         for after in [3, 4, 4] {
             run_and_kill_when(w, &["remove-cluster", "--yes"], &|done| done.len() >= after);
         }
+
         w.mfsctl(&["remove-cluster", "--yes"], 600)
             .assert_exit(0)
             .assert_output(&["data that is kept:", "mfsctl provision"]);
         assert_cluster_removed(w);
+
         w.mfsctl(&["remove-cluster", "--yes"], 240)
             .assert_exit(0)
             .assert_output(&["nothing to do: all 4 hosts are already cleaned up"]);
@@ -150,6 +157,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         });
         w.mfsctl(&words, 600).assert_exit(0).assert_output(&["no cluster data was found"]);
         assert_cluster_removed(w);
+
         for node in ["m1", "m2", "cs"] {
             let left = w.sh(
                 node,
@@ -158,6 +166,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             );
             assert_eq!(left, "", "{node}: data stay");
         }
+
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         w.sh("cl", "[ ! -e /mnt/mfs/kept ] && echo again >/mnt/mfs/file && sync /mnt/mfs/file");
     }),
@@ -171,6 +180,7 @@ fn repair_stray_daemon(w: &LabWorld, node: &str, process: &str, unit: &str, stag
     let command = format!("mfsctl provision --limit {node} --only {stage}");
     w.mfsctl(&["status"], 120)
         .assert_output(&[&format!("{process} was started by hand"), &command]);
+
     let args: Vec<&str> = command.split(' ').skip(1).chain(["--yes"]).collect();
     w.mfsctl(&args, 600).assert_exit(0).assert_output(&["done: "]);
     w.sh(node, &format!("systemctl is-active {unit} && [ $(pgrep -cx {process}) -ge 1 ]"));
@@ -181,6 +191,7 @@ fn repair_stray_daemon(w: &LabWorld, node: &str, process: &str, unit: &str, stag
              done"
         ),
     );
+
     let reported = finding_ids(w, "status");
     assert!(!reported.contains(DAEMON_OUTSIDE_UNIT), "{reported:?}");
 }
@@ -200,6 +211,7 @@ pub fn run_and_kill_when(w: &LabWorld, args: &[&str], should_kill: &dyn Fn(&[Str
             .cloned()
             .collect()
     };
+
     let begin = Instant::now();
     while !should_kill(&finished_actions()) {
         assert!(
@@ -214,6 +226,7 @@ pub fn run_and_kill_when(w: &LabWorld, args: &[&str], should_kill: &dyn Fn(&[Str
         );
         thread::sleep(Duration::from_millis(20));
     }
+
     let _ = child.kill();
     println!("  killed after {} actions: {:?}", finished_actions().len(), child.wait().unwrap());
 }
@@ -252,6 +265,7 @@ fn assert_cluster_removed(w: &LabWorld) {
         ("processes", "pgrep -l 'mfs|keepalived' | grep -v ' kworker/' || :".to_owned()),
         ("mounts", "grep -E '[/#]mfs|drbd' /proc/mounts || :".to_owned()),
     ];
+
     for node in NODES {
         for (what, probe) in &probes {
             assert_eq!(w.sh(node, probe), "", "{node}: {what} stay");

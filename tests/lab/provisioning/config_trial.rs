@@ -24,6 +24,7 @@ pub const SCENARIOS: &[LabScenario] = &[
              nodes:\n",
         );
         w.sh("m1", CREATE_USER);
+
         // The missing user must be reported now, and not only after the service has moved.
         w.mfsctl(&["provision", "--yes"], 900)
             .assert_output(&["m2", "can't find user named 'shop'"]);

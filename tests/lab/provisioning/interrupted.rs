@@ -69,10 +69,12 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert_eq!(w.sh(node, "grep -c 'mfsctl begin' /etc/hosts").trim(), "1");
             assert_eq!(w.sh(node, "ls /usr/sbin/policy-rc.d 2>/dev/null | wc -l").trim(), "0");
         }
+
         w.sh(
             "cl",
             "echo whole >/mnt/mfs/file && sync /mnt/mfs/file && grep -q whole /mnt/mfs/file",
         );
+
         // One chunkserver cannot hold the two copies of the default goal, so a warning is
         // acceptable.
         let status =
@@ -115,6 +117,7 @@ fn run_and_interrupt(
         }
         thread::sleep(Duration::from_millis(20));
     }
+
     match interruption {
         ProvisionInterruption::Signal(signal) => {
             let sent = std::process::Command::new("kill")

@@ -53,21 +53,25 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--limit", "masters", "--yes"], TIMEOUT_SECS)
             .assert_exit(0)
             .assert_output(&["nothing to do: all 2 hosts"]);
+
         // The masters still use the old port.
         w.mfsctl(&["provision", "--limit", &WITNESSES.join(","), "--yes"], TIMEOUT_SECS)
             .assert_exit(0);
         for witness in WITNESSES {
             assert_eq!(listening_ports(w, witness, WITNESS_PORTS), WITNESS_PORTS, "{witness}");
         }
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         for witness in WITNESSES {
             assert_eq!(listening_ports(w, witness, WITNESS_PORTS), [WITNESS_PORTS[1]], "{witness}");
         }
+
         stop_client_and_assert_no_errors(w);
         assert_converged_and_healthy(w);
         let active = active_master(w);
         let standby = standby_master(w);
         w.lab().cut_power(&active).unwrap();
+
         let took = w.wait_until(&standby, "mfs-ha await serving 10", 120);
         println!("  {standby} serves {:.0} s after the power cut of {active}", took.as_secs_f64());
         ensure_client_progresses(w);

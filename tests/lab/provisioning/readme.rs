@@ -41,6 +41,7 @@ pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w|
         }
         count += 1;
     }
+
     assert!(count > 3, "{part}");
     w.sh("node6", "echo hello >/mnt/mfs/hello && grep -q hello /mnt/mfs/hello");
 })];

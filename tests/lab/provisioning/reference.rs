@@ -66,6 +66,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  >/etc/ssh/sshd_config.d/test.conf && systemctl reload ssh",
             );
         }
+
         let since: Vec<String> =
             NODES.iter().map(|n| w.sh(n, "date +%s -d '+2 seconds'").trim().to_owned()).collect();
         thread::sleep(Duration::from_secs(3));
@@ -95,6 +96,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("node7", "echo a >/mnt/business1/a && echo b >/mnt/business2/b");
         assert_eq!(w.sh("node8", "ls /mnt/business2").trim(), "b");
         assert_eq!(w.sh("node8", "cat /mnt/mfs/business1/a").trim(), "a");
+
         // A tenant's export requires a password, which no world-readable file may contain.
         let leaks = w.sh(
             "node7",
@@ -108,6 +110,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let (code, text) = w.try_sh("node2", "systemctl start moosefs-master", 60);
         assert_ne!(code, 0, "the master started where the volume is not mounted: {text}");
         assert_eq!(w.try_sh("node2", "pgrep -x mfsmaster", 20).0, 1);
+
         w.mfsctl(PROVISION, 120).assert_exit(0);
         for node in ["node1", "node2"] {
             assert_eq!(
@@ -123,6 +126,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 w.sh(node, "journalctl -q --no-pager | grep -c lab-drbd-secret || :").trim() == "0"
             );
         }
+
         let page =
             w.sh("node1", "curl -fsL --max-time 30 http://172.16.0.47:9425/mfs.cgi").to_lowercase();
         assert!(page.contains("mfs") && page.contains("<html"), "{page}");
@@ -138,6 +142,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "{summary}"
         );
         assert!(summary.lines().last().unwrap().contains(": healthy"), "{summary}");
+
         w.mfsctl(&["status", "node4"], 120)
             .assert_exit(0)
             .assert_output(&["Disks", "node node4: healthy"]);
@@ -146,6 +151,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "standby master",
             "witness",
         ]);
+
         let ran = w.mfsctl(&["status", "-v"], 120).assert_exit(0).assert_output(&[
             "node1",
             "Primary",
@@ -155,6 +161,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "/mnt/business2",
         ]);
         assert!(ran.stdout.lines().all(|l| l.chars().count() <= 80));
+
         let status = w.mfsctl(&["status", "--format", "json"], 120).assert_exit(0).json();
         assert!(status.to_string().contains("UpToDate"));
         assert_no_secret_in(&status.to_string());
@@ -181,6 +188,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{secret} is shown"
             );
         }
+
         assert_eq!(nodes_with_planned_changes(w), ["node1", "node2", "node7", "node8"]);
         w.mfsctl(PROVISION, 240).assert_exit(0);
         assert_eq!(
@@ -189,6 +197,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "the master was reloaded, not restarted"
         );
         assert_ne!(w.sh("node8", PRINT_TENANT_MOUNT_PROCESS), mounts);
+
         w.sh("node8", "grep -q b /mnt/business2/b");
         w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
     }),
@@ -203,6 +212,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_exit(0)
             .assert_output(&["+CHUNKS_LOOP_MIN_TIME = 250"]);
         assert_eq!(nodes_with_planned_changes(w), ["node1", "node2"]);
+
         w.mfsctl(PROVISION, 240).assert_exit(0);
         assert_eq!(pids_and_start_times(w, "node1", "mfsmaster"), master);
         assert_eq!(pids_and_start_times(w, "node3", "mfschunkserver"), servers);
@@ -211,6 +221,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "    HDD_LEAVE_SPACE_DEFAULT: 96MiB",
         );
         assert_eq!(nodes_with_planned_changes(w), ["node3", "node4", "node5"]);
+
         w.mfsctl(PROVISION, 240).assert_exit(0);
         w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["status"], 120).assert_exit(0);
@@ -221,6 +232,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "node8: {address: 172.16.0.13, roles: [client, chunkserver], disks: [/srv/mfs], \
              mounts: [/mnt/mfs, /mnt/second]}",
         );
+
         // It also becomes a witness, so the masters change too. The other clients do not.
         assert!(
             nodes_with_planned_changes(w)
@@ -229,6 +241,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                     .contains(&n.as_str()))
         );
         assert!(!nodes_with_planned_changes(w).contains(&"node6".to_owned()));
+
         w.mfsctl(PROVISION, 300).assert_exit(0);
         w.sh("node8", "mountpoint -q /mnt/second && cat /mnt/second/hello");
         w.mfsctl(&["status", "-v"], 120).assert_exit(0).assert_output(&["node8"]);
@@ -280,6 +293,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 );
                 println!("  node2 serves {:.0} s after node1's power cut", took.as_secs_f64());
             }
+
             w.lab().boot(node).unwrap();
             w.wait_until_healthy(180);
             println!(
@@ -287,6 +301,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 begin.elapsed().as_secs_f64()
             );
             w.wait_until("node6", "cd /mnt/mfs && sha256sum -c --quiet /root/data.sum", 180);
+
             let standby = if node == "node1" { "node1" } else { "node2" };
             assert_ne!(
                 w.try_sh(standby, "pgrep -x mfsmaster || mountpoint -q /data/drbd", 20).0,
@@ -294,6 +309,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{standby} is the standby"
             );
         }
+
         w.sh("node6", "echo again >>/mnt/mfs/hello && sync /mnt/mfs/hello");
         w.mfsctl(PROVISION, 240).assert_exit(0);
         w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();

@@ -75,6 +75,7 @@ fn change_address(w: &LabWorld, node: &str, old: &str, new: &str) {
         &format!("ip -o -4 addr | grep -q ' {new}/24' && ip -o -4 addr | grep -q ' {old}/32'"),
         30,
     );
+
     let table = format!("moved_{node}");
     apply_nft_rules(
         w,

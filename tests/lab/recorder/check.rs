@@ -77,6 +77,7 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
                 } else {
                     log.files.insert((thread, id), kind);
                 }
+
                 if took >= MIN_REPORTED_MS {
                     log.slow_operations.push((end, took));
                 }
@@ -128,6 +129,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
     let mut lost = 0_u64;
     let mut damaged = 0_u64;
     let mut total = 0;
+
     for (thread, count) in &log.records {
         total += count;
         let mut file: (Option<PathBuf>, Vec<u8>) = (None, Vec::new());
@@ -140,6 +142,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
                 });
                 file = (Some(path), bytes);
             }
+
             let at = usize::try_from(at).unwrap_or(0);
             let line = file.1.get(at..at + usize::try_from(record::RECORD_BYTES).unwrap_or(64));
             match line {
@@ -156,6 +159,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
             }
         }
     }
+
     let mut files_lost = 0_u64;
     let mut files_damaged = 0_u64;
     // A thread's last file may be one step further than was acknowledged.
@@ -187,6 +191,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
             if copies == 0 { files_lost += 1 } else { files_damaged += 1 }
         }
     }
+
     let mut times = log.times;
     times.sort_unstable();
     let gaps = times
@@ -201,6 +206,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
             .collect::<Vec<_>>()
             .join(",")
     };
+
     let mut report = format!("records={total}\nlost={lost}\ndamaged={damaged}\n");
     report += &format!(
         "files={}\nfiles_lost={files_lost}\nfiles_damaged={files_damaged}\n",
@@ -208,12 +214,14 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
     );
     report += &format!("unreadable={}\n", unreadable.join(","));
     report += &format!("gaps={}\nlong={}\n", list(&gaps), list(&log.slow_operations));
+
     let failed: Vec<String> = log
         .failed
         .iter()
         .map(|(end, took, what)| format!("{}:{took}:{what}", log.began + end))
         .collect();
     report += &format!("failed={}\n", failed.join(","));
+
     let mut errors: BTreeMap<&str, u64> = BTreeMap::new();
     log.failed.iter().for_each(|(_, _, what)| *errors.entry(what).or_default() += 1);
     let errors: Vec<String> = errors.iter().map(|(k, n)| format!("{k}x{n}")).collect();

@@ -27,6 +27,7 @@ pub fn run_probe(dir: &Path, stop: &Path) -> io::Result<()> {
             .open(dir.join("read"))?
             .read_exact_at(&mut [0; BLOCK.len()], 0)
     };
+
     let write = || written.write_all_at(&BLOCK, 0).and_then(|()| written.sync_all());
     let (longest_read, longest_write) = thread::scope(|scope| {
         let reader = scope.spawn(|| longest_duration(read, stop));

@@ -22,10 +22,12 @@ fn format_drbd_state() -> String {
     if drbd.starts_with("version: 9") {
         return format_drbd9_state();
     }
+
     let line = drbd.lines().find(|l| l.trim_start().starts_with("0: ")).unwrap_or_default();
     let field = |key: &str| {
         line.split_whitespace().find_map(|w| w.strip_prefix(key)).unwrap_or("-/-").to_owned()
     };
+
     // The first of the flags after the protocol is r for running or s for suspended.
     let frozen = line
         .split_whitespace()
@@ -72,6 +74,7 @@ pub fn run_watch(vip: &str) -> io::Result<()> {
         let uptime = read_text_or_empty("/proc/uptime");
         let uptime = uptime.split(' ').next().unwrap_or("0");
         number += 1;
+
         let line = format!(
             "\nchaos-watch {number} up={uptime} {} vip={} listens={} mounted={} .\n",
             format_drbd_state(),

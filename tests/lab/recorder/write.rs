@@ -86,6 +86,7 @@ impl WriterThread {
             self.operation_started_ms.store(begin.max(1), Ordering::Relaxed);
             let result = operation();
             self.operation_started_ms.store(0, Ordering::Relaxed);
+
             let end = self.shared.elapsed_ms();
             match result {
                 Ok(()) => {
@@ -106,6 +107,7 @@ impl WriterThread {
                     ));
                 }
             }
+
             if self.shared.stop.load(Ordering::Relaxed) {
                 return false;
             }
@@ -145,6 +147,7 @@ impl WriterThread {
                             .1
                     }
                 };
+
                 let written = file.write_all_at(&line, at).and_then(|()| file.sync_all());
                 if written.is_err() {
                     // A file handle that has failed once keeps failing.
@@ -178,6 +181,7 @@ impl WriterThread {
                 file.write_all_at(&line, 0)?;
                 file.sync_all()
             });
+
             let renamed = created
                 && self.retry_until_acknowledged("m", id, || {
                     match fs::rename(&new, &renamed_path) {
@@ -189,6 +193,7 @@ impl WriterThread {
                         other => other,
                     }
                 });
+
             let done = renamed
                 && (!record::is_deleted_after_rename(id)
                     || self.retry_until_acknowledged("u", id, || {
@@ -200,6 +205,7 @@ impl WriterThread {
             if !done || self.should_stop() {
                 return;
             }
+
             thread::sleep(if self.is_load_writer() {
                 LOAD_PAUSE
             } else {
@@ -226,6 +232,7 @@ pub fn run_write(
         .try_for_each(|number| fs::create_dir(record::load_directory(dir, number)))?;
     fs::create_dir(dir.join("new"))?;
     (0..8).try_for_each(|n| fs::create_dir_all(dir.join(format!("kept/{n}"))))?;
+
     let file = OpenOptions::new().create_new(true).append(true).open(log)?;
     let stop = PathBuf::from(format!("{}.stop", log.display()));
     let shared = Arc::new(SharedWriterState {
@@ -235,6 +242,7 @@ pub fn run_write(
         stop: AtomicBool::new(false),
         pause: Duration::from_millis(pause_ms),
     });
+
     shared.log.append_line(&format!("T {}", record::now_ms()));
     let mut running = Vec::new();
     for number in (0..=threads).chain(load_numbers) {
@@ -249,6 +257,7 @@ pub fn run_write(
         });
         running.push((number, since, handle, 0));
     }
+
     let mut deadline = None;
     loop {
         thread::sleep(Duration::from_millis(250));
@@ -263,6 +272,7 @@ pub fn run_write(
                 *logged_stall = began;
             }
         }
+
         if deadline.is_none() && stop.exists() {
             shared.stop.store(true, Ordering::Relaxed);
             deadline = Some(now + SHUTDOWN_TIMEOUT_MS);

@@ -107,6 +107,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             let _ = child.kill();
             let _ = child.wait();
         }
+
         for path in list_backups(w) {
             assert!(
                 before.contains(&path) || path.join("SHA256SUMS").is_file(),
@@ -114,12 +115,14 @@ pub const SCENARIOS: &[LabScenario] = &[
                 path.display()
             );
         }
+
         let other = BackupStore::open(Path::new(&to)).unwrap();
         w.mfsctl(&["backup-meta", "--to", &to], 60)
             .assert_exit(5)
             .assert_output(&["another backup is being written to this directory"]);
         drop(other);
         w.mfsctl(&["backup-meta", "--to", &to, "--quiet"], BACKUP_TIMEOUT_SECS).assert_exit(0);
+
         let left = fs::read_dir(&to)
             .unwrap()
             .flatten()
@@ -142,6 +145,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             )
             .assert_exit(0);
         assert_eq!(run.json()["role"], "metalogger");
+
         w.mfsctl(&["backup-meta", "--verify", &newest_backup(w)], BACKUP_TIMEOUT_SECS)
             .assert_exit(0);
     }),
@@ -156,6 +160,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["backup-meta", "--to", &backup_dir(w)], BACKUP_TIMEOUT_SECS)
             .assert_exit(1)
             .assert_output(&["no master to copy from", "--from metalogger"]);
+
         let kept = w
             .mfsctl(
                 &["backup-meta", "--to", &backup_dir(w), "--from", "metalogger", "--quiet"],

@@ -72,6 +72,7 @@ pub const REHEARSAL_SCENARIOS: &[LabScenario] = &[
         // First measure the client without a rehearsal, as a baseline for this host.
         let quiet = now_ms();
         std::thread::sleep(Duration::from_secs(40));
+
         let begun = now_ms();
         // The active master has too little memory for a second mfsmaster here.
         let standby = peer_of(&active_master(w));
@@ -90,6 +91,7 @@ pub const REHEARSAL_SCENARIOS: &[LabScenario] = &[
                 .map(|key| format!("{key} {}", rehearsal[key]));
             println!("  {}", figures.join(", "));
         }
+
         let ended = now_ms();
         let report = client.finish();
         let before = report.longest_span_secs("long", quiet, begun);
@@ -101,11 +103,13 @@ pub const REHEARSAL_SCENARIOS: &[LabScenario] = &[
             (ended - begun) / 1000
         );
         assert_eq!((report.lost_count(), report.text("errors")), (0, ""), "{report:?}");
+
         // The client must not stall. Moving or killing the master would stall it for at least 5 s.
         assert!(during <= 4.0 + before, "{report:?}");
         for node in ["m1", "m2"] {
             w.sh(node, "[ -z \"$(ls /var/lib/mfsctl-restore 2>/dev/null)\" ]");
         }
+
         w.mfsctl(&["restore-meta", "--rehearse", "--on", "cs"], 300)
             .assert_exit(3)
             .assert_output(&["mfsmaster is not installed on that node"]);
@@ -149,6 +153,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "{name}: the naive start does not roll back: {rolled_back}, {last}"
             );
             assert_torn_without_loss(&list_restore_sources(w));
+
             // No loss is in doubt, so none has to be accepted.
             w.mfsctl(RESTORE, RESTORE_TIMEOUT_SECS)
                 .assert_exit(0)
@@ -180,6 +185,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             ),
         );
         assert_torn_without_loss(&list_restore_sources(w));
+
         w.mfsctl(RESTORE, RESTORE_TIMEOUT_SECS)
             .assert_exit(0)
             .assert_output(&["done: the metadata is restored"]);
@@ -191,6 +197,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         write_files(w, "d");
         let active = crash_service_under_hold(w);
         run_on_mounted_volume(w, &active, &format!("rm -rf {METADATA_DIR}"));
+
         // One metalogger lags behind because it has lost its newest changelog.
         w.sh(
             "m1",
@@ -198,6 +205,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "systemctl stop moosefs-metalogger; rm -f {METALOGGER_DIR}/changelog_ml.0.mfs"
             ),
         );
+
         let listed = list_restore_sources(w);
         assert_eq!(listed["choice"]["from"], "m2", "{listed:#}");
         interruptions::interrupt_at_every_point(

@@ -31,6 +31,7 @@ pub const SHUTDOWN_SCENARIOS: &[LabScenario] = &[
              mfsmaster; do prlimit --nofile=3 --pid $(pgrep -ox mfsmaster); done; sleep 5; pgrep \
              -x mfsmaster && xfs_io -x -c shutdown /data/drbd",
         );
+
         let shut_down = Instant::now();
         w.wait_until(
             peer_of(&first),
@@ -42,6 +43,7 @@ pub const SHUTDOWN_SCENARIOS: &[LabScenario] = &[
             shut_down.elapsed().as_secs_f64()
         );
         assert!(shut_down.elapsed() < Duration::from_secs(30));
+
         w.sh(&first, "systemctl start keepalived");
         verify_files(w, "a");
         // A shutdown alone is no corruption.
@@ -59,6 +61,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             &format!("{fill}; [ -e /run/mfs-ha/was-full ] && [ ! -e /data/drbd/.mfs-ha/reserve ]"),
             120,
         );
+
         // The truncation releases the space that is allocated ahead of the changelog. The agent may
         // be quicker to take it again.
         let nothing_ahead = "[ $(($(stat -c '%b * 512 - %s' $log))) -lt 8192 ]";
@@ -78,12 +81,14 @@ pub const SCENARIOS: &[LabScenario] = &[
             &first,
             &format!("{fill}; ! grep -q $(printf %0200d 600) /data/drbd/mfs/changelog.0.mfs"),
         );
+
         let master = w.sh(&first, "pgrep -ox mfsmaster");
         w.sh(&first, "systemctl stop --no-block keepalived");
         // Past `stop_wait`, and past the deadline of the demotion.
         std::thread::sleep(Duration::from_secs(85));
         assert_eq!(w.try_sh(&first, "pgrep -ox mfsmaster", 30).1, master, "it was killed");
         assert!(has_critical_finding(w, "volume-full"));
+
         w.sh(&first, "rm /data/drbd/filler");
         w.wait_until(
             peer_of(&first),
@@ -107,6 +112,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "xfs_db -x -c \"inode $(cat /root/inode)\" -c 'write -d core.mode 0177777' /dev/drbd0",
         );
         release_hold_and_wait(w);
+
         let first = active_master(w);
         w.sh(&first, "! cat /data/drbd/victim");
         w.wait_until(
@@ -114,6 +120,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "[ -s /var/lib/mfs-ha/corruption ] && [ -s /data/drbd/.mfs-ha/corruption ]",
             30,
         );
+
         // The only master that has seen it loses power.
         w.lab().cut_power(&first).unwrap();
         w.wait_until(
@@ -122,6 +129,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             300,
         );
         assert!(has_critical_finding(w, "volume-corrupt"));
+
         w.lab().boot(&first).unwrap();
         wait_until_in_sync(w, 300);
         let client = start_recorder(w, "repair");
@@ -134,15 +142,18 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "volume-corrupt");
         assert_writes_resume(&client);
         assert_nothing_lost(&client.finish());
+
         verify_files(w, "a");
         w.sh(
             &active_master(w),
             "! ls /data/drbd | grep -x victim && ls /var/lib/mfs-ha/split-brain/*/SHA256SUMS",
         );
+
         // The report is still in the kernel log of a master that was not rebooted.
         for master in ["m1", "m2"] {
             w.sh(master, "systemctl restart mfs-ha");
         }
+
         wait_until_recovered(w);
         w.mfsctl(REPAIR, 300).assert_exit(0).assert_nothing_to_do();
     }),
@@ -150,6 +161,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         write_files(w, "b");
         let first = crash_service_under_hold(w);
         run_on_raw_device(w, &first, "dd if=/dev/zero of=/dev/drbd0 bs=4k count=1 conv=fsync");
+
         // A repair whose final check fails leaves the takeover paused, and the next run continues.
         let on_both =
             |line: &str| ["m1", "m2"].into_iter().for_each(|master| drop(w.sh(master, line)));
@@ -162,15 +174,18 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_output(&["still corrupt after xfs_repair", "no master is active"]);
         on_both("rm /usr/local/sbin/xfs_repair; mfs-ha status | grep -qx hold=restore-meta");
         assert!(has_critical_finding(w, "volume-corrupt"));
+
         let done = w
             .mfsctl(REPAIR, RESTORE_TIMEOUT_SECS)
             .assert_exit(0)
             .assert_output(&["done: the metadata is restored"]);
         println!("  repaired in {:.1} s", done.elapsed.as_secs_f64());
+
         let has_image = |master: &&str| {
             w.try_sh(master, "ls /var/lib/mfs-ha/split-brain/images/*/volume.img", 30).0 == 0
         };
         assert!(["m1", "m2"].iter().any(has_image));
+
         verify_files(w, "b");
         wait_until_recovered(w);
     }),

@@ -65,6 +65,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 interrupt_upgrade(w, node, interruption);
             }
         }
+
         apply_remedy(w, "drbd-upgrade-due");
         client.finish_and_assert_no_loss("the change to DRBD 9");
         for node in [first, second] {
@@ -75,6 +76,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             );
             w.sh(node, "[ -z \"$(ls /var/lib/mfsctl/pending)\" ]");
         }
+
         w.mfsctl(&UPGRADE, 120).assert_exit(0).assert_output(&["nothing to do: DRBD 9."]);
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),
@@ -94,6 +96,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_in_sync(w, 120);
         let discarded = active_master(w);
         let kept = standby_master(w);
+
         // Without the hold, the standby might be the first to request the votes on a busy host.
         w.sh(&kept, "mfs-ha hold 600 'a split brain' test");
         w.lab().disconnect(&discarded, &[&kept]).unwrap();
@@ -104,6 +107,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until("cl2", "timeout 15 mkdir -p /mnt/mfs/kept", 240);
         w.lab().reconnect(None).unwrap();
         w.wait_until(&discarded, "drbd | grep -q ro:Secondary", 120);
+
         // One side disconnects, while the other may keep waiting.
         w.wait_until(&kept, "journalctl -k --since -5min | grep -qi 'split-brain detected'", 120);
         w.mfsctl(&["status"], 120).assert_exit(1).assert_output(&["[split-brain]"]);
@@ -155,6 +159,7 @@ fn interrupt_upgrade(w: &LabWorld, node: &str, interruption: &UpgradeInterruptio
             );
         }
     }
+
     if interruption.cuts_power {
         w.lab().cut_power(node).unwrap();
     }

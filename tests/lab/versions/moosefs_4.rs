@@ -50,14 +50,17 @@ pub const SCENARIOS: &[LabScenario] = &[
             "80MiB",
             "--yes",
         ];
+
         w.mfsctl(&add, 400).assert_exit(0);
         w.mfsctl(&["tenant", "add", "t2", "--client", "cl", "--class", "EC4+1", "--yes"], 400)
             .assert_exit(0);
+
         // A new file system has classes only for two and three copies, so this class is created.
         w.mfsctl(&["tenant", "add", "t3", "--client", "cl", "--goal", "1", "--yes"], 400)
             .assert_exit(0);
         let classes = w.sh("cl", "mfsgetsclass /mnt/mfs/t1 /mnt/mfs/t2 /mnt/mfs/t3");
         assert_eq!(classes.trim(), "/mnt/mfs/t1: 2CP\n/mnt/mfs/t2: EC4+1\n/mnt/mfs/t3: 1CP");
+
         w.sh(
             "cl",
             "echo mine >/mnt/t1/file && grep -q mine /mnt/mfs/t1/file && grep -q 9421/t1 \
@@ -105,11 +108,13 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
         let packages = download_moosefs_3_packages(&w.state_dir());
         w.edit_inventory("version: 4", "version: 3.0");
         w.boot_lab_with(&[&TRIXIE_ARGS[..], &["--packages", packages.to_str().unwrap()]].concat());
+
         // Both releases are offered.
         replace_in_file(&overlay_path(&w.name), "components: [main]", "components: [main, extra]");
         for node in NODES {
             w.sh(node, PIN_VERSION_3);
         }
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let add = [
             "tenant",
@@ -149,6 +154,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
             "journalctl -t mfsmaster | grep 'are kept in /var/lib/mfs-ha/before-3.0.117'",
             10,
         );
+
         // Follow docs/upgrade.md.
         w.sh(
             "m2",
@@ -158,12 +164,14 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
             ),
         );
         w.lab().boot("m1").unwrap();
+
         let restore = ["restore-meta", "--from", "m2:/var/lib/mfs-ha/before-3.0.117", "--yes"];
         let refused = w.mfsctl(&restore, 300).assert_exit(3);
         let change = refused.stderr.rsplit("add --accept-rollback-to ").next().unwrap().trim();
         w.mfsctl(&[&restore[..], &["--accept-rollback-to", change]].concat(), TIMEOUT_SECS)
             .assert_exit(0);
         assert_eq!(w.sh("cl", "cat /mnt/t1/before").trim(), "before");
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.mfsctl(&["failback", "--yes"], 400).assert_exit(0);
     }),
@@ -189,25 +197,30 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
                 }
                 thread::sleep(Duration::from_millis(500));
             }
+
             let _ = child.kill();
             let _ = child.wait();
             println!("  killed when {node}: {point}");
             w.wait_until_unlocked(["m1", "m2"]);
         }
+
         w.mfsctl(&["provision", "--yes"], 300)
             .assert_exit(3)
             .assert_output(&["an upgrade from MooseFS 3 to 4.", "mfsctl upgrade all --to 4."]);
         let run = w.mfsctl(&upgrade, 2 * TIMEOUT_SECS);
         println!("  the last run: {:.0} s", run.elapsed.as_secs_f64());
         client.finish_and_assert_no_loss("the upgrade");
+
         // The mount that the client wrote to was in use.
         if run.code != Some(0) {
             w.mfsctl(&upgrade, TIMEOUT_SECS).assert_exit(0);
         }
+
         assert!(
             fs::read_to_string(w.inventory_path()).unwrap().contains("version: 4"),
             "the inventory follows"
         );
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         assert_eq!(w.sh("cl", "mfsgetsclass /mnt/mfs/t1").trim(), "/mnt/mfs/t1: 2");

@@ -55,6 +55,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let shelf = w.state_dir().join("shelf");
         w.mfsctl(&["backup-meta", "--to", shelf.to_str().unwrap()], 300).assert_exit(0);
         assert_group_commit_active(w, "cl");
+
         for command in ["status", "doctor"] {
             let told = w.mfsctl(&[command, "--format", "json"], 300).json();
             let findings = told["findings"].as_array().unwrap();
@@ -65,6 +66,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             let found: BTreeSet<&str> = found.collect();
             assert!(found.is_empty(), "{command}: {findings:#?}");
         }
+
         w.mfsctl(&["status", "-v"], 120).assert_output(&[
             &installed_version(w),
             "cs1",
@@ -114,6 +116,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             )
             .assert_exit(0)
             .json();
+
         assert_eq!(proved["restored"]["version"], made["version"], "{proved:#}");
         let rehearsed = w
             .mfsctl(&["restore-meta", "--rehearse", "--format", "json"], 600)
@@ -131,6 +134,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] =
         client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
         let client = RecorderRun::start(w, "cl", "cl", "upgraded".to_owned());
         let upgrade = ["upgrade", "all", "--yes"];
+
         // The client's mount is in use, so every node except the client is upgraded.
         let ran =
             w.mfsctl(&upgrade, 2 * TIMEOUT_SECS).assert_exit(4).assert_output(&["cl: ", "in use"]);
@@ -138,6 +142,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] =
         client.finish_and_assert_no_loss("the upgrade");
         w.mfsctl(&upgrade, TIMEOUT_SECS).assert_exit(0);
         assert_ne!(installed_version(w), before);
+
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let last = w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         assert!(
@@ -145,6 +150,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] =
             "{}",
             last.stderr
         );
+
         w.sh(
             "cl",
             "grep -qx seen /mnt/mfs/seen && cd /mnt/mfs/told && sha256sum -c --quiet \

@@ -83,6 +83,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         } else {
             "pgrep -f 'sbin/mfs-ha [a]gent'".to_owned()
         };
+
         w.sh(
             other,
             &format!("grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && {runs_earlier_agent}"),
@@ -108,6 +109,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
         w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200)
             .assert_exit(0);
+
         let serves = serving_master(w);
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         assert_ne!(serving_master(w), serves);

@@ -31,15 +31,18 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["maintenance", "on", "cs1", "--for", "90s", "--reason", "a test"], 180)
             .assert_exit(0)
             .assert_output(&["a test"]);
+
         let seen = w.sh("m1", "mfscli -n -H 172.16.9.47 -SCS -s '|'");
         assert!(
             seen.lines().any(|l| l.contains("172.16.9.43") && l.contains("maintenance_on")),
             "{seen}"
         );
+
         w.mfsctl(&["status"], 120).assert_exit(0).assert_output(&["is in maintenance", "ends in"]);
         w.mfsctl(&["maintenance", "on", "cs2"], 120)
             .assert_exit(3)
             .assert_output(&["cs1 is in maintenance", "nothing was changed"]);
+
         // A timer on the masters ends the maintenance.
         let ended = w.wait_until(
             "m1",
@@ -69,6 +72,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 ),
             );
         }
+
         let chunkservers = ["upgrade", "chunkservers", "--yes"];
         w.mfsctl(&chunkservers, 400)
             .assert_exit(3)
@@ -77,6 +81,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "install moosefs-chunkserver=3.0.118-1",
             "stop the old mfschunkserver",
         ]);
+
         let all = ["upgrade", "all", "--yes"];
         w.sh("cs2", "apt-mark hold moosefs-chunkserver");
         w.mfsctl(&all, 400).assert_exit(3).assert_output(&[
@@ -91,9 +96,11 @@ pub const SCENARIOS: &[LabScenario] = &[
              sync /mnt/mfs/one/file",
         );
         w.mfsctl(&all, 400).assert_exit(3).assert_output(&["no-goal-1", "--accept-goal-1"]);
+
         // Raise the goal before deleting. A deleted file would still count, because a client keeps
         // files that it had open for minutes.
         w.sh("cl1", "mfssetgoal -r 2 /mnt/mfs/one && rm -r /mnt/mfs/one");
+
         // Request three copies, then take one of the three chunkservers away.
         w.sh(
             "cl1",
@@ -146,6 +153,7 @@ pub const SCENARIOS: &[LabScenario] = &[
              >/etc/systemd/system/moosefs-chunkserver.service.d/broken.conf && systemctl \
              daemon-reload",
         );
+
         let ran = w
             .mfsctl(&["upgrade", "chunkservers", "--yes", "--wait", "1m"], TIMEOUT_SECS)
             .assert_exit(4);
@@ -159,6 +167,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             (w.sh("cs2", PRINT_START_TIME), w.sh("cs3", PRINT_START_TIME)),
             (began[1].clone(), began[2].clone())
         );
+
         w.sh(
             "cs1",
             "rm /etc/systemd/system/moosefs-chunkserver.service.d/broken.conf && systemctl \
@@ -211,6 +220,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 began = vec![None; 3];
                 struck = kill_upgrade_at(w, node, point);
             }
+
             assert!(struck, "{number}: {node}: {point}: never came");
             println!("  {number}: killed at {node}: {point}");
             // Chunkservers that were upgraded before this run must not have been restarted by it.
@@ -224,6 +234,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 }
             }
         }
+
         w.wait_until_unlocked(["m1", "m2"]);
         w.mfsctl(&["upgrade", "chunkservers", "--yes"], TIMEOUT_SECS).assert_exit(0);
         for (at, server) in CHUNKSERVERS.iter().enumerate() {
@@ -250,6 +261,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             NEXT_VERSION,
             "the others are done"
         );
+
         w.sh("cl1", "systemctl stop holder");
         w.mfsctl(&["upgrade", "all", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.mfsctl(&["upgrade", "all", "--yes"], 400).assert_exit(0).assert_nothing_to_do();

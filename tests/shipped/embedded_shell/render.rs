@@ -77,12 +77,14 @@ pub fn find_scripts(crate_roots: &[PathBuf]) -> Vec<RenderedScript> {
     for (path, file) in &files {
         DefinitionCollector { file: path, definitions: &mut definitions }.visit_file(file);
     }
+
     let mut found = Vec::new();
     for (path, file) in &files {
         let mut finder =
             ScriptFinder { renderer: Renderer::new(path, &definitions), found: &mut found };
         finder.visit_file(file);
     }
+
     found.retain(|script: &RenderedScript| !script.literals.is_empty());
     // The first of equal texts stays, so those whose shell is known go first.
     found.sort_by_key(|script| script.shell.is_none());
@@ -92,6 +94,7 @@ pub fn find_scripts(crate_roots: &[PathBuf]) -> Vec<RenderedScript> {
         };
         script.shell.is_none() && found.iter().any(contains_it)
     };
+
     let mut texts = BTreeSet::new();
     found
         .iter()
@@ -116,6 +119,7 @@ fn parse_module_tree(path: &Path, files: &mut Vec<(PathBuf, syn::File)>) {
     let mut file =
         syn::parse_file(&source).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     file.items.retain(|item| !matches!(item, Item::Mod(module) if is_test_only(&module.attrs)));
+
     let owns_directory = ["lib.rs", "main.rs", "mod.rs"].iter().any(|name| path.ends_with(name));
     let directory =
         if owns_directory { path.parent().unwrap().to_owned() } else { path.with_extension("") };
@@ -296,6 +300,7 @@ impl<'a> Renderer<'a> {
             column: start.column,
             line_count: value.lines().count(),
         };
+
         RenderedScript {
             text,
             literals: is_shell.then_some(origin).into_iter().collect(),
@@ -341,6 +346,7 @@ impl<'a> Renderer<'a> {
         else {
             return None;
         };
+
         let template = literal.value();
         let mut script = self.render_literal(literal, String::new());
         let mut copied = 0;
@@ -365,6 +371,7 @@ impl<'a> Renderer<'a> {
                     given.map_or_else(|| self.look_up(name), |value| self.render(value))
                 }
             };
+
             // A list of words is what a loop gets at run time. With one word shellcheck would
             // report that it runs only once.
             let starts_loop = script.text.ends_with(" in ") && template[copied..].starts_with(';');
@@ -375,6 +382,7 @@ impl<'a> Renderer<'a> {
                     PLACEHOLDER.to_owned()
                 })
             };
+
             // A message does not become a script by quoting one. That script is checked by itself.
             let is_quoted = template[..range.start].matches('`').count() % 2 == 1;
             script.append(
@@ -383,6 +391,7 @@ impl<'a> Renderer<'a> {
                     .unwrap_or_else(placeholder),
             );
         }
+
         script.text += &template[copied..];
         Some(script)
     }
@@ -496,6 +505,7 @@ impl<'ast> Visit<'ast> for ScriptFinder<'_, '_> {
             return self.collect_tokens(call.tokens.clone());
         };
         let value = self.renderer.render_macro(call);
+
         // The format string is the first literal. Its value is collected instead of its raw text.
         let is_format = value.is_some() && !call.path.is_ident("concat");
         let template =
@@ -504,6 +514,7 @@ impl<'ast> Visit<'ast> for ScriptFinder<'_, '_> {
         if call.path.is_ident("write") || call.path.is_ident("writeln") {
             self.append_to_variable(&arguments[0], value);
         }
+
         self.collect_shell_argument(&arguments);
         for (_, argument) in arguments.iter().enumerate().filter(|(at, _)| Some(*at) != template) {
             self.visit_expr(argument);

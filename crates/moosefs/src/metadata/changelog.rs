@@ -239,11 +239,13 @@ impl ChangelogScanner {
             self.saw_nul |= memchr::memchr2(0, 1, text).is_some();
             return;
         };
+
         let summary = &mut self.summary;
         summary.damaged += self.pending_damaged;
         self.pending_damaged = 0;
         self.saw_nul = false;
         summary.valid_length = self.offset;
+
         let last = summary.last.map(|l| l.id);
         if last.is_some_and(|last| line.id <= last) {
             summary.disordered += 1;
@@ -253,6 +255,7 @@ impl ChangelogScanner {
                 summary.missing.push(ChangeRange { from: last + 1, to: line.id - 1 });
             }
         }
+
         let stamp = ChangeStamp { id: line.id, time: line.time };
         summary.first.get_or_insert(stamp);
         summary.last = Some(stamp);
@@ -276,6 +279,7 @@ impl ChangelogScanner {
         if self.open_block.is_none() && self.summary.blocks.len() >= MAX_HASHED_BLOCKS {
             return;
         }
+
         let open = self.open_block.get_or_insert_with(|| OpenBlock {
             range: ChangeRange { from: id, to: id },
             number,

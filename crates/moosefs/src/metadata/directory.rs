@@ -157,6 +157,7 @@ impl MetadataDirectory {
             doubtful: Vec::new(),
             last: None,
         };
+
         for file in self.files.iter().filter(|f| f.kind.is_changelog()) {
             let last = match &file.content {
                 FileSummary::Changelog(log) => {
@@ -177,6 +178,7 @@ impl MetadataDirectory {
                 }
                 _ => version,
             };
+
             if last < version {
                 continue;
             }
@@ -190,6 +192,7 @@ impl MetadataDirectory {
                 candidate.doubtful.push(file.name.clone());
             }
         }
+
         for run in merge_ranges(ranges) {
             if run.from > candidate.next_version {
                 candidate.missing =
@@ -199,6 +202,7 @@ impl MetadataDirectory {
             }
             candidate.next_version = candidate.next_version.max(run.to.saturating_add(1));
         }
+
         candidate.last = candidate.last.filter(|last| last.id < candidate.next_version);
         candidate
     }

@@ -52,6 +52,7 @@ impl MetadataFileKind {
             back("metadata.mfs.back").map(Self::Back),
             back("metadata_ml.mfs.back").map(Self::MetaloggerBack),
         ];
+
         if let Some(kind) = numbered.into_iter().flatten().next() {
             return kind;
         }

@@ -164,11 +164,13 @@ mod tests {
                 (507, &copied),
                 (507, &deleted),
             ]);
+
             let activity = MasterClient::query_activity(peer.as_mut()).unwrap();
             assert_eq!(
                 (activity.info.version.to_string().as_str(), activity.copied, activity.deleted),
                 (line, Some(7), None)
             );
+
             let (session, operations) = &activity.sessions[1];
             assert_eq!(session.mount_point, "/mnt/mfs");
             let counted = operations.counts_since(&OperationCounters::default()).unwrap();

@@ -210,6 +210,7 @@ fn read_class(
     if described {
         reader.read_short_bytes()?;
     }
+
     let files = reader.read_u32()?;
     let directories = reader.read_u32()?;
     // counters of keep and archive, of the trash in 4.x, and of all three in erasure coding
@@ -224,6 +225,7 @@ fn read_class(
     let under = sum(reader)?;
     let exact = sum(reader)?;
     let over = sum(reader)?;
+
     if described {
         reader.read_bytes(5)?; // priority, export group
     }
@@ -232,12 +234,14 @@ fn read_class(
     let mode = reader.read_u8()?;
     reader.read_bytes(usize::from(described))?; // which time of a file counts
     let delay = u32::from(reader.read_u16()?);
+
     // least size of archived files; time in the trash
     reader.read_bytes(match format {
         ClassInfoFormat::V3 => 0,
         ClassInfoFormat::V4 => 2,
         ClassInfoFormat::Described => 10,
     })?;
+
     // Erasure coding is sent for the archive and the trash only. Every phase has a mask of labels
     // that must differ, and a label mode.
     let state = |reader: &mut PayloadReader, coded: bool| -> Result<PhaseHeader, ProtocolError> {
@@ -258,6 +262,7 @@ fn read_class(
             mode: own_mode.or(LabelMode::from_wire(mode)).unwrap_or(LabelMode::Standard),
         })
     };
+
     let create = state(reader, false)?;
     let keep = state(reader, false)?;
     let archive = state(reader, true)?;
@@ -268,6 +273,7 @@ fn read_class(
         distinct_mask: 0,
         mode: LabelMode::Standard,
     };
+
     let trash = if is_v4 { state(reader, true)? } else { none };
     let places = |reader: &mut PayloadReader, state: &PhaseHeader| {
         ChunkPlacement::read(reader, state.count, state.code, state.distinct_mask, !is_v4)
@@ -276,6 +282,7 @@ fn read_class(
     let keep_on = places(reader, &keep)?;
     let archive_on = places(reader, &archive)?;
     let trash_on = places(reader, &trash)?;
+
     // In 3.0 every class has an archive placement. Without archiving, it equals the keep placement.
     let archived = if is_v4 { archive.is_set() } else { delay > 0 && archive_on != keep_on };
     let hours = if is_v4 { 1 } else { 24 };

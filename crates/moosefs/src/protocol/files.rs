@@ -205,6 +205,7 @@ impl<'a> FileSystemSession<'a> {
         if version < OLDEST_SUPPORTED_VERSION {
             return Err(FilesError::TooOld(version));
         }
+
         let mut session = Self {
             stream,
             version,
@@ -214,6 +215,7 @@ impl<'a> FileSystemSession<'a> {
             disabled: 0,
             next_request_id: 0,
         };
+
         let proof = match password {
             None => Vec::new(),
             Some(password) => {
@@ -228,10 +230,12 @@ impl<'a> FileSystemSession<'a> {
         if kind == SessionKind::Root {
             append_with_u32_length(&mut request, b"/\0");
         }
+
         // The id of a previous session is sent as zero. Otherwise a master may mistake this for a
         // reconnecting client from the same address.
         request.extend([0; 12]);
         request.extend(proof);
+
         let response = session.send_register_request(&request).map_err(|error| match error {
             FilesError::Protocol(ProtocolError::Closed { .. }) if version < ACCEPTS_CLIENTS_AT_START_SINCE => FilesError::Impossible(
                 "the master closed the connection: it refuses clients for a few seconds after it \
@@ -354,6 +358,7 @@ impl<'a> FileSystemSession<'a> {
                     .extend(encode_frame(*message, &[&number.to_be_bytes()[..], payload].concat()));
                 count += 1;
             }
+
             let (window, remaining) = rest.split_at(count);
             self.next_request_id = first.wrapping_add(count as u32);
             frame::send_frames(&mut self.stream, window[0].0.name, &batch)?;
@@ -467,6 +472,7 @@ mod tests {
             class.encode_request(three).unwrap(),
             [&[1, b'x', 0, 0, 1, 0, 0, 1, 1, 1][..], &a, &a, &a].concat()
         );
+
         class.archive = Some(ArchiveRule { placement: places("EC4+1"), after_hours: 48 });
         assert!(class.encode_request(three).unwrap_err().contains("needs MooseFS 4"));
         let request = class.encode_request(four).unwrap();
@@ -476,6 +482,7 @@ mod tests {
             [&[1, b'x', 1, 0, 1, 0, 48, 0, 0, 0x41, 0][..], &[0; 16], &[0, 1, 1, 0]].concat()
         );
         assert_eq!((expressions[0], expressions[1..].iter().all(|b| *b == 0)), (0xC0, true));
+
         class.archive = Some(ArchiveRule { placement: places("B"), after_hours: 36 });
         assert!(class.encode_request(three).unwrap_err().contains("whole days"));
         class.archive = Some(ArchiveRule { placement: places("B"), after_hours: 70_000 });
@@ -525,6 +532,7 @@ mod tests {
             .unwrap()
             .rights()
         };
+
         assert_eq!(
             rights(8, 0),
             SessionRights { write: true, root: true, admin: true, delete: true }
@@ -533,6 +541,7 @@ mod tests {
             rights(1, 99),
             SessionRights { write: false, root: false, admin: false, delete: true }
         );
+
         let refused = FileSystemSession::open(
             ScriptedPeer::from_frames(&[VERSION, (401, &[36])]),
             SessionKind::Meta,
@@ -542,6 +551,7 @@ mod tests {
         .err()
         .unwrap();
         assert_eq!(refused.to_string(), "a password is needed");
+
         let old = FileSystemSession::open(
             ScriptedPeer::from_frames(&[(11, &[0, 2, 0, 20])]),
             SessionKind::Root,
@@ -629,6 +639,7 @@ mod tests {
             (443, &encode(&[5, 1, 0, 7200, 1])),
             (443, &[0, 0, 0, 6, 1]), // a link
         ]);
+
         let settings = |value, files, folders| SettingCount { value, files, directories: folders };
         assert_eq!(
             files.query_trash_times(ROOT_INODE, true).unwrap(),
@@ -648,6 +659,7 @@ mod tests {
             encode_directory_entry(7, 3),
         ]
         .concat();
+
         let mut files = session_with_responses(&[
             (463, &dir_stats_response(0, 0x20)), // two million
             (445, &changed(1, 1)),
@@ -657,6 +669,7 @@ mod tests {
             (445, &changed(5, 1)),
             (445, &[0, 0, 0, 6, 1]), // a link
         ]);
+
         let sum = files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, true).unwrap();
         assert_eq!(sum, SetOutcome { changed: 12, unchanged: 0, refused: 0 });
         // The export allows no such trash time.
@@ -703,6 +716,7 @@ mod tests {
             (429, &list(8, &[encode_directory_entry(11, 1)])),
             (429, &list(9, &[encode_directory_entry(12, 1)])),
         ]);
+
         let mut parts = Vec::new();
         let walked = files.walk_tree::<FilesError>(ROOT_INODE, &mut |_, found| {
             parts.push(found.len());
@@ -783,6 +797,7 @@ mod tests {
             None,
         )
         .unwrap();
+
         let refused = files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, false).unwrap_err();
         assert_eq!(
             (refused.to_string().as_str(), refused.status()),
@@ -795,6 +810,7 @@ mod tests {
                 .to_string()
                 .ends_with("disable=readdir")
         );
+
         let error = files.set_policy(ROOT_INODE, &StoragePolicy::Goal(2), false).unwrap_err();
         assert!(matches!(error, FilesError::Protocol(_)), "the master is asked: {error}");
     }
@@ -817,6 +833,7 @@ mod tests {
             }
             .has_only_outdated_copies()
         };
+
         let old = CopyState::Outdated;
         let valid = CopyState::Valid;
         assert!(
@@ -851,6 +868,7 @@ mod tests {
             None,
         )
         .unwrap();
+
         let chunks = files.list_chunks(Inode(5), 5 * CHUNK_SIZE).unwrap();
         assert_eq!(
             chunks.iter().map(|c| (c.index, c.chunk)).collect::<Vec<_>>(),
@@ -875,6 +893,7 @@ mod tests {
         let chunks = session_with_responses(&frames).list_chunks(Inode(5), 1 << 50).unwrap();
         let entries: Vec<_> = chunks.iter().map(|c| (c.index, c.span, c.chunk)).collect();
         assert_eq!(entries, [(0, 1, 1), (1, 18, 0), (19, 1, 1), (20, (1 << 24) - 20, 0)]);
+
         let json = serde_json::to_value(&chunks[..2]).unwrap();
         assert_eq!((json[0].get("places"), json[1]["places"].as_u64()), (None, Some(18)));
     }
@@ -899,6 +918,7 @@ mod tests {
         let first = vec![0_u8; 93];
         let mut second = first.clone();
         second[3] = 1;
+
         let sent_grace = |version: &[u8], grace: Option<u32>| {
             let peer = ScriptedPeer::from_frames(&[
                 (11, version),
@@ -916,10 +936,12 @@ mod tests {
                     grace,
                 )
                 .unwrap();
+
             let received = received.borrow();
             let order = &received[received.len() - 69..];
             u32::from_be_bytes([order[9], order[10], order[11], order[12]])
         };
+
         let three = [0, 3, 0, 194];
         let four = [0, 4, 59, 4];
         assert_eq!(

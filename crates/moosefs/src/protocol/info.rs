@@ -100,6 +100,7 @@ pub(super) fn decode_master_info(payload: &[u8]) -> Result<MasterInfo, ProtocolE
     if !matches!(length, 121 | 129 | 137 | 149 | 173 | 181 | 193 | 205) {
         return Err(reader.malformed_error("unknown form"));
     }
+
     let with_ec = length >= 173;
     let mut info = MasterInfo {
         version: reader.read_version()?,
@@ -147,6 +148,7 @@ pub(super) fn decode_master_info(payload: &[u8]) -> Result<MasterInfo, ProtocolE
         last_save_metadata_version: None,
         clock_us: None,
     };
+
     if with_ec {
         info.metadata_id = Some(reader.read_u64()?);
         info.last_save_metadata_version = Some(reader.read_u64()?);
@@ -154,10 +156,12 @@ pub(super) fn decode_master_info(payload: &[u8]) -> Result<MasterInfo, ProtocolE
         info.chunk_copies = reader.read_u64()?;
         reader.read_bytes(if length == 205 { 24 } else { 16 })?; // EC parts, and copies there would be without EC
     }
+
     if matches!(length, 149 | 193 | 205) {
         info.clock_us = Some(reader.read_u64()?);
         reader.read_u32()?; // delay of a follower
     }
+
     reader.expect_end()?;
     Ok(info)
 }

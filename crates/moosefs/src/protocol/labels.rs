@@ -105,6 +105,7 @@ impl ChunkPlacement {
         if distinct == 0 && places.len() < text.len() {
             return Err(ParsePlacementError::InvalidSeparation(text.to_owned()));
         }
+
         let parts = places.split(',').map(str::trim);
         // `EC` alone is a chunkserver with the labels E and C.
         let coded = places
@@ -125,6 +126,7 @@ impl ChunkPlacement {
             }
             return Ok(Self { erasure_code: None, expressions: servers, distinct_mask: distinct });
         };
+
         let code = parse_erasure_code(code.split(',').next().unwrap_or_default().trim())
             .ok_or_else(|| ParsePlacementError::InvalidErasureCode(text.to_owned()))?;
         let servers = parts.skip(1).map(LabelExpression::parse).collect::<Result<Vec<_>, _>>()?;
@@ -234,6 +236,7 @@ impl ChunkPlacement {
             });
             reader.read_u16()?;
         }
+
         if code.is_some() && servers.iter().all(|s| *s == LabelExpression::Any) {
             servers.clear();
         }
@@ -259,6 +262,7 @@ impl fmt::Display for ChunkPlacement {
                 (count, servers) => write!(f, "{count}{servers}")?,
             }
         }
+
         match self.distinct_mask {
             0 => Ok(()),
             apart if apart & DISTINCT_BY_ADDRESS != 0 => f.write_str("/[IP]"),
@@ -346,6 +350,7 @@ mod tests {
             assert_eq!(parse_and_format(text), same, "{text}");
             assert_eq!(parse_and_format(same), same);
         }
+
         let long = "[".repeat(500);
         for wrong in [
             "",
@@ -382,6 +387,7 @@ mod tests {
                     .collect::<Vec<_>>(),
             )
         };
+
         assert_eq!(groups("2").unwrap(), [0; 8]);
         assert_eq!(groups("AC+B,*").unwrap(), [5, 2, 0, 0, 0, 0, 0, 0]);
         assert_eq!(
@@ -389,6 +395,7 @@ mod tests {
             [2 | 1 << 23, 2 | 1 << 24, 0, 0],
             "a sum in a product is two alternatives"
         );
+
         for wrong in ["!A", "EC4+1", "2/[RACK]", "A+B+C+D+E", "[A+B+C][D+E]"] {
             assert!(groups(wrong).is_err(), "{wrong}");
         }
@@ -424,6 +431,7 @@ mod tests {
                 false,
             )
             .unwrap();
+
             assert_eq!(read, places, "{text}");
             let Ok(groups) = places.encode_v3() else { continue };
             let read = ChunkPlacement::read(
@@ -436,6 +444,7 @@ mod tests {
             .unwrap();
             assert_eq!(read.encode_v3(), places.encode_v3(), "{text}");
         }
+
         for odd in [[0x80; 130], [0xC0; 130], [0xF0; 130], [1; 130]] {
             assert_eq!(
                 ChunkPlacement::read(&mut PayloadReader::new("x", &odd), 1, None, 0, false)
@@ -444,6 +453,7 @@ mod tests {
                 "?"
             );
         }
+
         assert!(
             ChunkPlacement::read(&mut PayloadReader::new("x", &[0; 100]), 1, None, 0, false)
                 .is_err()

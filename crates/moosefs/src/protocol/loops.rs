@@ -95,10 +95,12 @@ pub(super) fn decode_chunk_loop(payload: &[u8]) -> Result<ChunkLoop, ProtocolErr
             96 => (&[12, 13, 14, 15, 16, 17, 18, 19, 20], 23, &[4, 5, 6, 7, 8, 9, 10, 11], &[]),
             _ => return Err(reader.malformed_error("60, 72 or 96 bytes expected")),
         };
+
     let mut counters = [0; 24];
     for number in counters.iter_mut().take(payload.len() / 4) {
         *number = reader.read_u32()?;
     }
+
     let sum = |fields: &[usize]| fields.iter().map(|at| u64::from(counters[*at])).sum::<u64>();
     Ok(ChunkLoop {
         started: nonzero_timestamp(counters[0]),

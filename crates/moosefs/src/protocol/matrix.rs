@@ -103,6 +103,7 @@ pub(super) fn decode_chunk_matrix(payload: &[u8]) -> Result<ChunkMatrix, Protoco
     if ![2, 6, 8].iter().any(|tables| payload.len() == 1 + tables * size) {
         return Err(reader.malformed_error(format!("2, 6 or 8 tables of {size} bytes expected")));
     }
+
     let progress = reader.read_u8()?;
     let table = read_table(&mut reader)?;
     let regular = read_table(&mut reader)?;
@@ -148,6 +149,7 @@ fn serialize_nonzero_cells<S: serde::Serializer>(
         copies: usize,
         chunks: u32,
     }
+
     let all = table
         .iter()
         .enumerate()
@@ -189,6 +191,7 @@ fn summarize_table(table: &[[u32; TABLE_SIDE]; TABLE_SIDE]) -> ChunkHealthSummar
             *counter += u64::from(*count);
         }
     }
+
     sum.single_copy = u64::from(table[1][1]);
     sum
 }

@@ -75,6 +75,7 @@ impl<'a, S: ProtocolStream> MasterDownload<'a, S> {
         let mut reader = PayloadReader::new(request.name, &response);
         let header = (reader.read_u64()?, reader.read_u32()?, reader.read_u32()?);
         let data = reader.read_bytes(block.len())?;
+
         if header != (self.position, length, crc32fast::hash(data)) {
             return Err(reader.malformed_error("wrong offset, length or checksum"));
         }
@@ -160,6 +161,7 @@ impl ChangeDecoder {
                     limit: MAX_LINE_LENGTH as u32,
                 });
             }
+
             let Some((payload, after)) = body.split_at_checked(length as usize) else { break };
             if let (METACHANGES_LOG, [CHANGE_MARKER, change @ ..]) = (command, payload) {
                 let mut reader = PayloadReader::new(MESSAGE, change);
@@ -175,6 +177,7 @@ impl ChangeDecoder {
             }
             rest = after;
         }
+
         self.pending = rest.to_vec();
         Ok(lines)
     }
@@ -226,6 +229,7 @@ mod tests {
             change(8, "101|ACCESS(2)"),
         ]
         .concat();
+
         for size in 1..=bytes.len() {
             let mut decoder = ChangeDecoder::default();
             let lines: Vec<Vec<u8>> =

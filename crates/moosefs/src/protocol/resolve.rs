@@ -108,10 +108,12 @@ mod tests {
                 payload.extend(*path);
             }
         };
+
         add(2, &[b"a/b \xC4\xE3", b"TRASH (x)"]);
         add(3, &[b"./TRASH (a/(1))"]);
         add(4, &[b"./SUSTAINED (/a)"]);
         add(5, &[b"(deleted)"]);
+
         let mut locations = BTreeMap::new();
         decode_locations(&payload, &mut locations).unwrap();
         assert_eq!(

@@ -121,6 +121,7 @@ fn read_session(
         options: ExportAccessOptions::read_flags(reader)?.read_user_mappings(reader)?,
         operations: (0, 0),
     };
+
     reader.read_bytes(10)?; // bounds of goals and trash times
     let mut hour =
         || (0..counter_count).map(|_| reader.read_u32()).collect::<Result<Vec<u32>, _>>();

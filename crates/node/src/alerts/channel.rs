@@ -133,12 +133,14 @@ impl<'a> AlertChannel<'a> {
         let is_throttled = sent.len() >= conf.burst_limit
             && within(sent.first(), conf.burst_window)
             && within(sent.last(), conf.throttled_interval);
+
         // A critical alert bypasses the rate limit, unless another critical one was sent within the
         // interval.
         let critical = |name: &String| {
             QueuedAlert::read(conf, name)
                 .is_some_and(|alert| alert.severity == AlertSeverity::Critical)
         };
+
         // Alerts about the health of the data have their own protection against floods, and must
         // arrive within two minutes.
         let is_health_alert = |name: &String| {
@@ -148,6 +150,7 @@ impl<'a> AlertChannel<'a> {
                     .any(|kind| alert.kind.trim_end_matches("-resolved") == kind.id())
             })
         };
+
         !is_throttled
             || pending.iter().any(is_health_alert)
             || (!within(

@@ -93,6 +93,7 @@ pub fn run_test(conf: &AlertConfig) -> Result<(), AlertCommandError> {
     print_line(&run_and_format_attempt("worker", "started when something happens", "", || {
         check_path_unit(conf)
     }));
+
     let mails = (1..).zip(&conf.accounts).flat_map(|(number, account)| {
         conf.recipients.iter().map(move |to| TestRoute::Mail(number, account, to))
     });
@@ -110,6 +111,7 @@ pub fn run_test(conf: &AlertConfig) -> Result<(), AlertCommandError> {
             print_line(&started.ok().and_then(|thread| thread.join().ok()).unwrap_or_else(run));
         }
     });
+
     let _ = fs::remove_dir_all(scratch);
     Ok(())
 }
@@ -145,6 +147,7 @@ fn send_test_alert(conf: &AlertConfig, route: TestRoute, time: i64, scratch: &Pa
         }
         delivery
     };
+
     match route {
         TestRoute::Mail(number, account, to) => {
             let login = if account.login.is_empty() {

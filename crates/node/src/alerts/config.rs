@@ -97,6 +97,7 @@ impl AlertConfig {
                 ["HOST", "PORT", "SECURITY", "FROM", "LOGIN", "PASSWORD"].map(account_field);
             MailRelayAccount { host, port, security, from, login, password }
         };
+
         let headers = (1..=number("HEADERS", 0))
             .filter_map(|n| value_of(&format!("HEADER{n}_SECRET")))
             .collect();

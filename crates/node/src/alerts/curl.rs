@@ -141,6 +141,7 @@ impl<'a> CurlRequest<'a> {
             "--max-time",
             &deadline.to_string(),
         ]);
+
         let mut child =
             curl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let stdin = child.stdin.take();
@@ -155,6 +156,7 @@ impl<'a> CurlRequest<'a> {
             let trace = thread::Builder::new().spawn_scoped(scope, || {
                 stderr.map(|stderr| parse_verbose_output(BufReader::new(stderr)))
             });
+
             // curl gets its options, and so sends anything, only if both reader threads have
             // started. Otherwise a delivery would go unnoticed.
             let _ = stdin

@@ -224,6 +224,7 @@ fn remove_stale_copies(conf: &AlertConfig) -> io::Result<()> {
         conf.run_dir.join("heard").join(file.file_name().unwrap_or_default()).exists()
     });
     let _ = try_all(sent.chain(imported), fs::remove_file);
+
     if list_entries(&copies).is_empty() && list_entries(&disk_inbox).is_empty() {
         Ok(())
     } else {

@@ -56,11 +56,13 @@ pub fn enforce_queue_limit(conf: &AlertConfig) {
             )
         });
     }
+
     evicted.truncate(too_many);
     let dropped = overflowed + len_as_i64(&evicted);
     if dropped == 0 {
         return;
     }
+
     // A channel that had already sent them has lost nothing.
     let already_sent: Vec<(AlertChannel, Vec<&String>)> = AlertChannel::all(conf)
         .map(|channel| (channel, evicted.iter().filter(|name| channel.is_done(name)).collect()))
@@ -91,6 +93,7 @@ pub fn remove_finished_alerts(conf: &AlertConfig) -> bool {
             let _ = fs::remove_file(marker);
         }
     }
+
     remaining.is_empty()
         && !list_entries(&conf.run_dir.join("in")).iter().any(|path| path.is_file())
 }

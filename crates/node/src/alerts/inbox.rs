@@ -44,6 +44,7 @@ pub fn drain_inbox(conf: &AlertConfig) -> Result<(), AlertCommandError> {
     if inbox_files.is_empty() {
         return Ok(());
     }
+
     let _lock = lock_inbox(conf)?;
     let mut queued = Vec::new();
     for file in inbox_files.iter().filter(|file| file.is_file()) {
@@ -54,6 +55,7 @@ pub fn drain_inbox(conf: &AlertConfig) -> Result<(), AlertCommandError> {
         }
         let _ = fs::remove_file(file);
     }
+
     if !queued.is_empty() {
         disk::run_disk_job(DiskJob::Persist, &queued);
     }
@@ -84,6 +86,7 @@ fn enqueue_file(conf: &AlertConfig, file: &Path) -> EnqueueOutcome {
         conf.log(&format!("not an alert: {name}"));
         return EnqueueOutcome::Rejected;
     };
+
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| {
         (&file).take(MAX_READ_BYTES as u64).read_to_end(&mut bytes).and_then(|_| file.metadata())
@@ -96,6 +99,7 @@ fn enqueue_file(conf: &AlertConfig, file: &Path) -> EnqueueOutcome {
         conf.log(&format!("incomplete alert dropped: {name}"));
         return EnqueueOutcome::Rejected;
     };
+
     // The name has the time in hundredths of a second and a number of fixed length, so that names
     // sort by time.
     let number = number.get(number.len().saturating_sub(6)..).unwrap_or(number);
@@ -109,6 +113,7 @@ fn enqueue_file(conf: &AlertConfig, file: &Path) -> EnqueueOutcome {
         let _ = fs::remove_file(draft);
         return EnqueueOutcome::Deferred;
     }
+
     // After hours without a mail server the backoff is a quarter of an hour, and the server may be
     // back by now.
     if alert.severity == AlertSeverity::Critical {

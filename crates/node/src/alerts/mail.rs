@@ -62,12 +62,14 @@ fn configure_smtp_request(
     if account.security != "none" {
         curl.trust_configured_ca()?;
     }
+
     curl.set_option("mail-from", &format!("<{}>", to_single_line(&account.from)));
     curl.set_option("mail-rcpt", &format!("<{recipient}>"));
     if !account.login.is_empty() {
         curl.set_option("user", &format!("{}:{}", account.login, account.password));
         curl.set_option("login-options", LOGIN_OPTIONS);
     }
+
     curl.set_option("upload-file", &file);
     Ok(())
 }
@@ -102,6 +104,7 @@ fn compose_mail(conf: &AlertConfig, from: &str, message: &AlertMessage) -> Strin
         conf.cluster
     );
     body.extend([String::new(), "-- ".to_owned(), signature]);
+
     let (charset, encoding, body): (_, _, Vec<String>) =
         if body.iter().all(|line| is_printable_ascii(line)) {
             ("us-ascii", "7bit", body.iter().flat_map(|line| fold_line(line)).collect())
@@ -112,6 +115,7 @@ fn compose_mail(conf: &AlertConfig, from: &str, message: &AlertMessage) -> Strin
                 (body.join("\n") + "\n").as_bytes().chunks(57).map(encode_base64).collect(),
             )
         };
+
     let mut lines = vec![
         format!("From: MooseFS on {node} <{from}>"),
         format!("To: {}", conf.recipients.join(",\r\n ")),
@@ -127,6 +131,7 @@ fn compose_mail(conf: &AlertConfig, from: &str, message: &AlertMessage) -> Strin
         ),
         "Auto-Submitted: auto-generated".to_owned(),
     ];
+
     lines.extend(
         (message.severity == AlertSeverity::Critical).then(|| "Importance: high".to_owned()),
     );

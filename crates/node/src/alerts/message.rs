@@ -65,6 +65,7 @@ impl AlertMessage {
                 earlier.map_or((alert.time, 0), |line| (line.first_time, line.count));
             groups.push(AlertGroup { first_time: first, count: before + 1, latest: alert });
         }
+
         let most_severe =
             groups.iter().map(|line| &line.latest).max_by_key(|alert| alert.severity)?;
         Some(Self {
@@ -108,6 +109,7 @@ impl AlertMessage {
                 );
                 continue;
             }
+
             body.push(format!(
                 "{}  {}  {}: {}",
                 format_date_time(last.time, &zone),
@@ -119,6 +121,7 @@ impl AlertMessage {
                 body.push(format!("    {count} times since {}", format_date_time(*first, &zone)));
             }
         }
+
         if self.dropped_count > 0 {
             body.push(format!(
                 "{} older alerts were dropped: too many were waiting, or for too long. See \

@@ -112,6 +112,7 @@ pub fn send_webhook(
     if configure_webhook_request(&mut curl, hook, &render_payload(conf, hook, message)).is_err() {
         return DeliveryResult::write_failed();
     }
+
     let mut output = curl.run();
     output.response_body.retain(|byte| *byte != 0);
     let body = sanitize_line(output.response_body.trim_ascii_end(), MAX_QUOTED_RESPONSE_BYTES);

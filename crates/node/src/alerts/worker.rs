@@ -22,6 +22,7 @@ pub fn run_worker(conf: &AlertConfig) -> Result<(), AlertCommandError> {
     if !conf.run_dir.join("loaded").exists() {
         disk::run_disk_job(DiskJob::Load, &[]);
     }
+
     // A start of the worker is a reason to retry at once.
     AlertChannel::all(conf).for_each(|channel| channel.cancel_backoff());
     let mut cleanup = DiskCleanup::default();
@@ -63,6 +64,7 @@ impl DiskCleanup {
             Some(Ok(true)) => self.next_attempt_at = 0,
             _ => {}
         }
+
         self.running_job = None;
         if uptime_seconds() < self.next_attempt_at {
             return false;
@@ -72,6 +74,7 @@ impl DiskCleanup {
             DiskJobOutcome::Failed => {}
             DiskJobOutcome::StillRunning(end) => self.running_job = Some(end),
         }
+
         self.next_attempt_at = uptime_seconds() + 60;
         false
     }
@@ -112,14 +115,17 @@ fn attempt_delivery(channel: AlertChannel, pending: &[String]) {
         ));
         return channel.mark_done(names);
     };
+
     if let Err(failure) = deliver_message(channel, &message) {
         channel.record_failure(&failure);
         return give_up_expired_alerts(channel, &failure);
     }
+
     channel.mark_done(names);
     if AlertChannel::all(conf).count() > 1 {
         disk::run_disk_job(DiskJob::MarkDone, &[&[channel.name.to_owned()], names].concat());
     }
+
     channel.clear_failures();
     channel.add_reported_drops(message.dropped_count);
     channel.record_sent_message(message.severity);
@@ -143,6 +149,7 @@ fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), 
             webhook::send_webhook(conf, hook, message, &scratch);
         return if ok { Ok(()) } else { Err(error) };
     }
+
     let mut failures = Vec::new();
     for account in &conf.accounts {
         let result = mail::send_mail(conf, account, channel.name, message, &scratch);
@@ -179,6 +186,7 @@ fn give_up_expired_alerts(channel: AlertChannel, error: &str) {
             None => drop(std::fs::write(first_failure_file, format!("{now}\n"))),
         }
     }
+
     if !expired.is_empty() {
         channel.mark_done(&expired);
         conf.log(&format!(

@@ -104,6 +104,7 @@ pub fn wait_until_no_chunk_missing(master: &DaemonEndpoint, timeout: Duration) -
         if missing == Ok(0) && was_complete {
             return Ok(());
         }
+
         was_complete = missing == Ok(0);
         if let Ok(missing) = missing {
             if missing < last_missing {
@@ -111,6 +112,7 @@ pub fn wait_until_no_chunk_missing(master: &DaemonEndpoint, timeout: Duration) -
             }
             last_missing = missing;
         }
+
         if began.elapsed() >= timeout {
             let timeout = timeout.as_secs();
             return Err(match missing {

@@ -37,11 +37,13 @@ pub fn wait_for_chunkservers(
         }
         sleep(SECOND);
     };
+
     let mut lines =
         vec![format!("not connected after {} s: {}", timeout.as_secs(), missing.join(" "))];
     if connected.is_err() {
         lines.push(format!("the master does not answer on {master}"));
     }
+
     // A machine with several networks may connect from another address.
     let others = connected
         .iter()
@@ -55,6 +57,7 @@ pub fn wait_for_chunkservers(
              its address in the inventory"
         ));
     }
+
     let denied = last_journal_lines(&["--since=-5min"], "access denied");
     if !denied.is_empty() {
         lines.push("the master refused a chunkserver: its AUTH_CODE is different".to_owned());

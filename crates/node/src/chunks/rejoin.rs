@@ -55,10 +55,12 @@ impl ChunkserverRejoin<'_> {
             }
             sleep(SECOND);
         }
+
         // Check only after that wait, because a disk may go out of use during it.
         if self.reload_may_delete_chunks {
             reload_safety::check_reload_is_safe(&self.chunkserver)?;
         }
+
         let before = self.master_connections();
         match Command::new("systemctl").args([self.systemctl_verb, self.unit]).status() {
             Ok(status) if status.success() => self.wait_until_reconnected(&before),
@@ -81,6 +83,7 @@ impl ChunkserverRejoin<'_> {
             {
                 return Ok(());
             }
+
             if !current.is_empty() && current != *old_connections {
                 // The chunkserver authenticates first, so a new connection counts only if it lasts.
                 sleep(SECOND / 2);
@@ -95,6 +98,7 @@ impl ChunkserverRejoin<'_> {
                     }
                 }
             }
+
             if last_progress_at.elapsed() >= self.stall_timeout {
                 let progress = self.disk_scan_progress();
                 if progress == last_progress {
@@ -105,6 +109,7 @@ impl ChunkserverRejoin<'_> {
             }
             sleep(SECOND / 5);
         }
+
         let mut lines = vec![format!(
             "not back at the master with all its chunks after {} s",
             began.elapsed().as_secs()

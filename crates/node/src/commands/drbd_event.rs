@@ -29,6 +29,7 @@ pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandRes
         "local-io-error" => "an I/O error on this node's disk",
         _ => return usage_error(format!("drbd-event: unknown handler {handler}")),
     };
+
     let DrbdResourceState { role, connection, disk, peer_disk, .. } =
         LocalMachine::new(&settings.proc).read_drbd_state(settings);
     let message = format!(
@@ -36,11 +37,13 @@ pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandRes
         non_empty_or(&peer_disk, "DUnknown")
     );
     log_message(&format!("drbd: {message}"));
+
     let is_split_brain = handler == "split-brain";
     let record = settings.run_dir.join(SPLIT_BRAIN_ALERT_FILE);
     if is_split_brain && record.exists() {
         return Ok(());
     }
+
     raise_alert(AlertSeverity::Critical, handler, &message);
     // Without installed alerts nothing is recorded, so that the split brain is alerted once they
     // are installed.

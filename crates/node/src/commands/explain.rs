@@ -181,6 +181,7 @@ fn describe_node_state(
     if observation.role == DrbdRole::Unknown {
         return format!("{node} does not serve: resource {resource} is not up");
     }
+
     let DrbdResourceState { role, connection, disk, peer_disk, .. } = volume;
     let serves = if observation.is_primary()
         && observation.mounted
@@ -191,6 +192,7 @@ fn describe_node_state(
     } else {
         "does not serve"
     };
+
     format!(
         "{node} {serves}: it is {role} in DRBD, {connection}; its disk is {disk}, that of {peer} \
          {}",
@@ -234,11 +236,13 @@ fn simulate_peer_loss(
                 inputs.extend(frozen.then_some(CoreEvent::FenceRequested));
             }
         }
+
         let requested_role =
             if core.runtime.healthy { RequestedRole::Master } else { RequestedRole::Fault };
         if second >= ELECTION_DELAY_SECONDS && requested_role != core.runtime.requested_role {
             inputs.push(CoreEvent::RoleRequested(requested_role));
         }
+
         inputs.push(CoreEvent::Tick);
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
@@ -294,6 +298,7 @@ fn simulate_peer_loss(
                 }
             }
         }
+
         if second > ELECTION_DELAY_SECONDS
             && observation.is_primary()
             && observation.master_listening

@@ -107,18 +107,21 @@ fn write_verified_image(
         let needed = estimate.needed_kib.div_ceil(1024);
         return Err(format!("{} has {free} MiB free, {needed} MiB are needed", images.display()));
     }
+
     let is_saved = estimate.existing_checksum.is_some();
     let checksum = estimate.existing_checksum.map_or_else(|| write_draft(settings, &volume), Ok)?;
     require_idle(settings, replication)?;
     if volume_view::written_counter(settings) != Some(written_before) {
         return Err("the volume was written to while it was read".to_owned());
     }
+
     let image = copy_directory(settings, &images, &volume.generation, &checksum);
     if !is_saved && !image.is_dir() {
         fs::rename(&draft, &image)
             .and_then(|()| files::sync_parent_directory(&image))
             .map_err(|error| format_write_error(&image, &error))?;
     }
+
     let report = verify_and_report_copy(&image)
         .ok_or_else(|| format!("the image {} is damaged: move it away", image.display()))?;
     saved::mark_newest(&image);
@@ -159,13 +162,16 @@ fn write_draft(settings: &HaSettings, volume: &BackingVolume) -> Result<String, 
             .and_then(|()| files::sync_parent_directory(&directory))
             .map_err(|error| format_write_error(&directory, &error))?;
     }
+
     let path = draft.join(IMAGE_FILE);
     let write_error = |error| format_write_error(&path, &error);
     let image = copies::create_private_file(&path).map_err(write_error)?;
     image.set_len(volume.bytes).map_err(write_error)?;
+
     let checksum =
         volume.scan(|offset, block| image.write_all_at(block, offset).map_err(write_error))?;
     image.sync_all().map_err(write_error)?;
+
     // The verification must read the disk, not the page cache.
     let _ = fadvise(&image, 0, None, Advice::DontNeed);
     copies::write_checksum_list(&draft, &format!("{checksum}  {IMAGE_FILE}\n"))
@@ -254,6 +260,7 @@ impl<F: FnMut(u64, &[u8]) -> Result<(), String>> Read for VolumeReader<'_, F> {
         if signals::is_termination_pending() {
             return Err(io::Error::other("interrupted"));
         }
+
         let BackingVolume { path, file, bytes, .. } = self.volume;
         let length = usize::try_from(bytes - self.offset).unwrap_or(usize::MAX).min(buffer.len());
         let (buffer, _) = buffer.split_at_mut(length);

@@ -42,6 +42,7 @@ pub(super) fn run_notify(settings: &HaSettings, state_name: &str) -> CommandResu
     let Some(state) = known else {
         return usage_error(format!("notify: unknown state {state_name}"));
     };
+
     let run = &settings.run_dir;
     let start_stamp = process_start_stamp();
     // The notification takes effect even if the lock cannot be taken.
@@ -53,6 +54,7 @@ pub(super) fn run_notify(settings: &HaSettings, state_name: &str) -> CommandResu
         log_message(&format!("notify {state}: older than the last one, ignored"));
         return Ok(());
     }
+
     let before = read_requested_role_name(settings);
     // keepalived starts in the backup state before any election has taken place. That is no order
     // to release a volume in use.
@@ -62,6 +64,7 @@ pub(super) fn run_notify(settings: &HaSettings, state_name: &str) -> CommandResu
         state
     };
     write_run_file(settings, &format!("notify {state}"), "wish", new)?;
+
     let _ = files::write_atomically(&run.join("wish-born"), &start_stamp);
     drop(lock);
     wake_agent(settings);
@@ -93,6 +96,7 @@ pub(super) fn run_reload_keepalived(settings: &HaSettings) -> CommandResult {
         sleep(Duration::from_secs(1));
         return reload_keepalived_unit();
     }
+
     let deadline = uptime_seconds() + settings.settle_time + 40;
     let _until_the_pause_is_over = signals::DeferredSignals::begin();
     write_run_file(
@@ -101,6 +105,7 @@ pub(super) fn run_reload_keepalived(settings: &HaSettings) -> CommandResult {
         "restarting",
         &format!("{} keepalived reads its configuration", deadline + 5),
     )?;
+
     let elected = reload_keepalived_unit().and_then(|()| wait_for_reelection(settings, deadline));
     let _ = files::remove_if_exists(&settings.run_dir.join("restarting"));
     wake_agent(settings);

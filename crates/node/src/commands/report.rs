@@ -90,6 +90,7 @@ pub fn render_status(settings: &HaSettings) -> String {
         report.add("health", non_empty_or(&first_line_of("health"), "unknown"));
         report.add("why", first_line_of("why"));
     }
+
     report.add("fault", reason("fault"));
     report.add("hold", files.active_pause(now).map(|(_, why)| why).unwrap_or_default());
     report.add("yield", reason("yield"));
@@ -128,6 +129,7 @@ pub fn render_report(settings: &HaSettings) -> String {
     report.add("restarting_left", left("restarting"));
     report.add("busy", format_yes_no(settings.run_dir.join("busy").exists()));
     report.add("keepalived", query_unit_state("keepalived"));
+
     // One unit does the work of the former worker and agent, and every version of mfsctl expects
     // both keys.
     let service = query_unit_state("mfs-ha");
@@ -140,6 +142,7 @@ pub fn render_report(settings: &HaSettings) -> String {
         .iter()
         .flat_map(|name| read_codes(settings, name))
         .for_each(|line| report.add("code", line));
+
     let lists = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(" ") };
     report.add("witnesses_change", format_yes_no(settings.earlier_witnesses.is_some()));
     report.add(
@@ -149,6 +152,7 @@ pub fn render_report(settings: &HaSettings) -> String {
             Some(earlier) => format!("{};{}", lists(&settings.witnesses), lists(earlier)),
         },
     );
+
     let rolled_back = match () {
         () if files.rolled_back_offset().is_some() => "disk",
         () if files.rollback_check().system_rolled_back => "system",

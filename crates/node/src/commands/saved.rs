@@ -69,6 +69,7 @@ pub(super) fn save_files(settings: &HaSettings) -> Result<(PathBuf, String), Str
     let generation =
         current_generation(settings).ok_or("the generation of this side cannot be read")?;
     let draft = copies_directory(settings).join("new");
+
     // The copy gets its final name only after the read has succeeded, because data that changed
     // meanwhile are no valid copy.
     let saved = volume_view::with_data_directory(settings, |data, _| {
@@ -87,6 +88,7 @@ pub(super) fn save_files(settings: &HaSettings) -> Result<(PathBuf, String), Str
             fs::rename(&draft, &saved)
                 .and_then(|()| File::open(copies_directory(settings))?.sync_all())
         };
+
         named.map_err(|error| {
             format!("{} cannot be written to the disk: {error}", saved.display())
         })?;
@@ -113,6 +115,7 @@ fn copy_metadata_files(settings: &HaSettings, data: &Path, draft: &Path) -> Resu
     let _ = fs::remove_dir_all(draft);
     files::create_private_directory(&parent)
         .map_err(|_| format!("{parent_name} cannot be written"))?;
+
     let selected: Vec<String> = ["metadata", "changelog"]
         .iter()
         .flat_map(|kind| all_names.iter().filter(move |name| name.starts_with(kind)))
@@ -128,6 +131,7 @@ fn copy_metadata_files(settings: &HaSettings, data: &Path, draft: &Path) -> Resu
             needed >> 10
         ));
     }
+
     if selected.is_empty() {
         return Err(format!(
             "there is no metadata in {} on this side",
@@ -205,6 +209,7 @@ pub(super) fn list_file_names(dir: &Path) -> Result<Vec<String>, String> {
             _ => {}
         }
     }
+
     names.sort();
     Ok(names)
 }

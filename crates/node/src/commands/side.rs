@@ -48,6 +48,7 @@ pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
     report.add("generation", read_generation_identifiers(settings).unwrap_or_default());
     recent_connection_refusals().iter().for_each(|line| report.add("kernel", line));
     print_text(&report.0);
+
     let mut torn = false;
     let read = volume_view::with_data_directory(settings, |data, source| {
         print_text(&render_data_directory(settings, data, source)?);
@@ -76,6 +77,7 @@ fn recent_connection_refusals() -> Vec<String> {
     else {
         return Vec::new();
     };
+
     let lines = dmesg
         .stdout
         .take()
@@ -162,6 +164,7 @@ fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
         let from = find_start_of_last_lines(&file, size, &mut remaining)?;
         ends.push((file, from, size));
     }
+
     let mut out = io::stdout().lock();
     for (mut file, from, size) in ends.into_iter().rev() {
         let mut last = [0];
@@ -194,6 +197,7 @@ fn find_start_of_last_lines(file: &File, size: u64, remaining: &mut usize) -> io
         }
         end = from;
     }
+
     *remaining -= 1;
     Ok(0)
 }

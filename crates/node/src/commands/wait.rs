@@ -55,6 +55,7 @@ pub(super) fn run_await(
         "down" => AwaitedState::Down,
         _ => return usage_error(format!("await: unknown state {name}")),
     };
+
     let Some(seconds) = arguments.number_at(1) else {
         return usage_error("await: give a number of seconds");
     };
@@ -64,6 +65,7 @@ pub(super) fn run_await(
         drbd::is_drbd9(&std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default());
     let mut previous_state = None;
     let mut next_query_at = 0;
+
     loop {
         let local_state = LocalServiceState::read(settings);
         let timed_out = uptime_ms() >= deadline;
@@ -94,6 +96,7 @@ pub(super) fn run_await(
             }
             next_query_at = uptime_ms() + DRBD_QUERY_INTERVAL_MS;
         }
+
         std::thread::sleep(if state == AwaitedState::Serving && local_state.mounted {
             LOADING_POLL_INTERVAL
         } else {
@@ -123,6 +126,7 @@ impl AwaitedState {
                 && !local_state.has_vip
                 && machine.find_master_pid().is_none()
         };
+
         match self {
             Self::Elected => local_state.requested_role == "master",
             Self::Primary => volume.role() == DrbdRole::Primary,

@@ -53,12 +53,14 @@ impl HaAgent {
         self.queries.last_held_token =
             self.core.persistent.held_votes.or(votes_before).or(self.queries.last_held_token);
         self.files.save_persistent_state(&self.core.persistent, &self.tokens);
+
         // The requests to the witnesses go first, because clients are waiting for them.
         for action in &actions {
             self.send_witness_request(*action);
             // If no thread can be started, each request takes up to a second.
             self.supervision.ping_systemd();
         }
+
         // A fault's reason is written before keepalived learns of the fault, and the marker `busy`
         // before a step begins.
         let fault_message = actions.iter().rev().find_map(|action| match action {
@@ -80,6 +82,7 @@ impl HaAgent {
             });
             self.files.update_value(HEALTH_CODES, code.as_deref());
         }
+
         if !self.core.externally_controlled {
             self.files.update_value("busy", self.core.has_job().then_some(""));
         }
@@ -100,6 +103,7 @@ impl HaAgent {
             }
             _ => {}
         }
+
         self.restore_withdrawn_vip();
         if self.mode != AgentMode::VotesCommand {
             let silent = self.observation_state.liveness.unanswered_for();

@@ -188,13 +188,16 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
             Err(ControlRequestError::Unresponsive) => break,
             Err(ControlRequestError::NotRunning) => {}
         }
+
         if let Ok(acquired) = startup::try_lock_core(settings) {
             lock = acquired;
             break;
         }
+
         // The holder of the lock is just starting, or accepts no requests.
         thread::sleep(Duration::from_millis(20));
     }
+
     let response = startup::handle_request_locally(settings, request);
     drop(lock);
     response
@@ -230,6 +233,7 @@ pub fn submit_operator_request(
         Err(_) => HaAgent::new(settings, AgentMode::StateCommand)
             .handle_operator_request_locally(request)?,
     }
+
     wake_agent(settings);
     Ok(())
 }
@@ -321,13 +325,16 @@ fn demote_unless_paused(settings: &HaSettings) {
         ));
         return;
     }
+
     let lock =
         files::acquire_lock_file(&settings.run_dir.join("wish.lock"), Duration::from_secs(5));
     files.write_value("wish", "stop");
+
     // An earlier notification from keepalived may still arrive, and must not override this one.
     files.write_value("wish-born", &process_start_stamp());
     drop(lock);
     submit_request(settings, ControlRequest::StopAll);
+
     // `/run` is lost at a shutdown, so unsent alerts are saved to the disk.
     if settings.alert_inbox.is_dir() {
         let _ = subprocess::run_with_timeout(
@@ -350,10 +357,12 @@ fn run_master_exited(settings: &HaSettings) -> ExitCode {
     {
         return ExitCode::SUCCESS;
     }
+
     // At a shutdown, the end of keepalived demotes this node.
     if is_shutting_down() {
         files.write_value("stopping", &format!("{} shutdown", now + settings.stop_timeout + 30));
     }
+
     let _ = control_socket::send_request(
         settings,
         &ControlRequest::MasterExited(exit_description),

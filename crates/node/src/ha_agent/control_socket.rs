@@ -174,6 +174,7 @@ pub fn send_request(
                 ));
             }
         }
+
         if silent_seconds >= silence_timeout {
             return Err(ControlRequestError::Unresponsive);
         }

@@ -98,6 +98,7 @@ impl HaAgent {
             && self.observed.master_listening
             && !busy
             && was_on_hold == self.observation_state.on_hold;
+
         if let Ok(vip) = self.settings.vip.parse::<IpAddr>() {
             let (idle, hung) = self.observation_state.liveness.poll(
                 &mut self.machine,

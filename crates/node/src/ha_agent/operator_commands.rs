@@ -82,6 +82,7 @@ impl HaAgent {
         if let Err(reason) = self.check_command(request.command()) {
             return OperatorProgress::Finished(self.outcome_of_refusal(&request, reason));
         }
+
         self.requests.last_write_id += 1;
         let write_id = self.requests.last_write_id;
         let settings = Arc::clone(&self.settings);

@@ -139,6 +139,7 @@ mod tests {
         ] {
             assert_eq!(OperatorRequest::parse(&request.encode()), Some(request));
         }
+
         for line in [
             "",
             "hold",

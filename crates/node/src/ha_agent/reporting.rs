@@ -244,6 +244,7 @@ impl HaAgent {
             }
             _ => {}
         }
+
         if matches!(
             event,
             StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited)
@@ -297,6 +298,7 @@ impl HaAgent {
                 drbd_state.role, drbd_state.connection, drbd_state.disk
             ));
         }
+
         if before.fault.is_some() && runtime.fault.is_none() && observed.is_in_sync() {
             log_message(&format!("fault is over: in sync with {peer} again"));
         }
@@ -311,6 +313,7 @@ impl HaAgent {
                 if observed.is_connected() { peer_state } else { "lost" }
             ));
         }
+
         if runtime.votes_lost_to_peer && !before.votes_lost_to_peer {
             log_message(&format!("a majority of the witnesses names {peer} now"));
         }
@@ -324,6 +327,7 @@ impl HaAgent {
                  both are in sync again"
             ));
         }
+
         if was_outside_grace && self.core.is_in_reelection_grace() {
             let reason = match self.requested_role {
                 RequestedRole::Fault => {

@@ -144,12 +144,14 @@ impl HaAgent {
         if stream.as_ref().is_some_and(|stream| !control_socket::write_to_client(stream, "\n")) {
             return;
         }
+
         self.refresh_observation(CoreEvent::Wakeup);
         let is_fence = request == ControlRequest::Fence;
         let condition = self.start_request(request);
         if condition == CompletionCondition::LeftToClient {
             return;
         }
+
         let starts_fence = is_fence
             && condition == CompletionCondition::FenceAnswered
             && !std::mem::replace(&mut self.requests.fence_pending, true);
@@ -340,6 +342,7 @@ impl HaAgent {
         {
             log_message(&format!("votes forced by hand ({} of {})", count.granted, count.total));
         }
+
         self.requests.advance_conditions(|condition| match condition {
             CompletionCondition::VotesSeized(id, on_success, on_failure) if *id == query_id => {
                 Some(CompletionCondition::StateSaved(
@@ -362,6 +365,7 @@ impl HaAgent {
         {
             self.files.write_value("refusal", &(uptime_ms() / 10).to_string());
         }
+
         self.requests.advance_conditions(|condition| {
             (*condition == CompletionCondition::FenceAnswered).then(|| {
                 CompletionCondition::Immediately((
@@ -381,6 +385,7 @@ impl HaAgent {
             {
                 waiting.condition = self.check_health();
             }
+
             match (self.response_if_ready(&waiting), &waiting.stream) {
                 (None, _) => self.requests.waiting.push(waiting),
                 (Some((status, message)), Some(stream)) => {
@@ -443,6 +448,7 @@ impl HaAgent {
         if core.has_job() || self.steps.is_changing_role() {
             return false;
         }
+
         let reason = |name| self.files.active_timer(name, now).map(|(_, reason)| reason);
         if let Some((_, reason)) = self.files.active_pause(now) {
             log_message(&format!("reconcile: automatic failover is paused ({reason})"));
@@ -456,6 +462,7 @@ impl HaAgent {
             log_message(&format!("reconcile: keeps serving ({reason})"));
             return true;
         }
+
         let vip_misplaced = self.observed.has_vip != self.observed.is_primary()
             && self.requested_role != RequestedRole::Unset
             && waited < COMPLETION_TIMEOUT_MS;

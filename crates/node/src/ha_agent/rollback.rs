@@ -57,6 +57,7 @@ impl HaAgent {
             RollbackRequest::Discard => OperatorCommand::DiscardRolledBackDisk,
             RollbackRequest::Keep => OperatorCommand::KeepRolledBackDisk,
         };
+
         self.repair_outcome = None;
         self.dispatch_event(CoreEvent::Operator(command));
         if self.steps.is_repairing_rollback() {
@@ -138,6 +139,7 @@ impl HaAgent {
             }
             _ => return,
         };
+
         let response = match result {
             Ok(()) => {
                 log_message(&success);

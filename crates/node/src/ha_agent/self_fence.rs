@@ -27,6 +27,7 @@ impl HaAgent {
             }
             RebootCause::DemotionFailed => format!("cannot release the volume: {failed}"),
         };
+
         // Neither the journal nor a hanging disk may delay the reboot.
         let message = format!("SELF-FENCE: {reason}");
         let file = self.settings.var_dir.join("self-fence.log");
@@ -42,6 +43,7 @@ impl HaAgent {
             }
             alert::persist_self_fence_alert(&format!("fenced itself and reboots: {reason}"));
         });
+
         thread::sleep(Duration::from_millis(500));
         if self.settings.self_fence {
             let _ = fs::write(self.settings.proc.join("sys/kernel/sysrq"), "1\n");
@@ -61,6 +63,7 @@ impl HaAgent {
         } else {
             log_message("SELF-FENCE: switched off by the settings");
         }
+
         if cause == RebootCause::DemotionFailed {
             self.queued_events.push_back(CoreEvent::Notified(Notification::SelfFenceSkipped));
             self.requests.complete_role_requests();

@@ -173,6 +173,7 @@ mod tests {
             "drbd mfs2: bind before listen failed, err = -99",
             "block drbd01: Split-Brain detected but unresolved, dropping connection!",
         ];
+
         let cases: &[(&[&[&str]], Option<StandAloneCause>)] = &[
             (&[WAITS, HANDSHAKE, REJECTS], Some(Refused)),
             (&[WAITS, HANDSHAKE, SPLIT_BRAIN], Some(Refused)),
@@ -191,6 +192,7 @@ mod tests {
             (&[OTHER_RESOURCES], None),
             (&[], None),
         ];
+
         for (messages, expected) in cases {
             assert_eq!(
                 cause_of(
@@ -211,6 +213,7 @@ mod tests {
             &["Handshake to peer 1 successful: Agreed network protocol version 122"];
         const ENDS: &[&str] = &["conn( Connecting -> Disconnecting )"];
         const CONNECTS: &[&str] = &["conn( Connecting -> Connected ) peer( Unknown -> Primary )"];
+
         let cases: &[(&[&[&str]], StandAloneCause)] = &[
             (&[WAITS, HANDSHAKE, ENDS], Refused),
             (

@@ -63,11 +63,13 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
         }
         Some(dir)
     });
+
     supervision.ping_systemd();
     machine::tune_kernel(settings);
     drbd_resource::mark_if_never_up(settings);
     let mut agent = HaAgent::new(settings, AgentMode::Daemon);
     agent.supervision = supervision;
+
     // The state has been read once, so the agent can continue without the disk.
     disk_worker::enable();
     agent.ensure_control_endpoints();
@@ -78,6 +80,7 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
     agent.clear_interrupted_repair();
     steps::resume_after_restart(&agent.settings);
     log_message("begins");
+
     // An interrupted promotion or demotion continues.
     agent.apply_initial_role();
     loop {
@@ -99,19 +102,23 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
         settings,
         if is_role_command { AgentMode::RoleCommand } else { AgentMode::VotesCommand },
     );
+
     if request == ControlRequest::Reconcile {
         agent.apply_initial_role();
     }
+
     // The answer comes at once and changes nothing, so it does not wait for a round of the rollback
     // check.
     agent.core.runtime.rollback_check.confirmed |= request == ControlRequest::CheckHealth;
     agent.accept_request(request, None);
+
     let response = loop {
         match agent.requests.local_response.take() {
             Some(response) => break response,
             None => agent.run_once(),
         }
     };
+
     // The state is still being written, and votes released. DRBD waits for this process to exit, so
     // a successful fence request hardly waits for witnesses that it does not need.
     let started_at = uptime_ms();
@@ -121,6 +128,7 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
             && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step()))
             || (elapsed < witness_wait && agent.queries.outstanding_replies > 0)
     };
+
     while has_pending_work(&agent, uptime_ms() - started_at) {
         agent.next_tick_at = uptime_ms() + 50;
         agent.run_once();
@@ -137,6 +145,7 @@ impl HaAgent {
         let requested_role = files.requested_role();
         let mut runtime = RuntimeState { requested_role, ..RuntimeState::default() };
         files.restore_runtime_state(&mut runtime);
+
         let mut core = FailoverCore::new(
             1,
             std::process::id(),
@@ -145,6 +154,7 @@ impl HaAgent {
             runtime,
         );
         core.timeouts = core_timeouts(settings);
+
         let mut agent = Self {
             settings: Arc::new(settings.clone()),
             mode,
@@ -176,6 +186,7 @@ impl HaAgent {
             monitors: Default::default(),
             supervision: AgentSupervision::default(),
         };
+
         agent.refresh_observation(CoreEvent::Wakeup);
         agent.core.restore_quorum_grace(uptime_ms(), &agent.observed);
         if mode != AgentMode::StateCommand {

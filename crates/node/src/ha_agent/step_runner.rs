@@ -90,9 +90,11 @@ impl HaAgent {
             AgentMode::VotesCommand => is_vip_step,
             AgentMode::StateCommand => false,
         };
+
         if is_duplicate || !allowed {
             return;
         }
+
         // An mfsmaster that hangs would ignore a request to stop, so it is marked to be killed.
         if step == FailoverStep::KillMaster
             || (step == FailoverStep::StopMaster
@@ -105,9 +107,11 @@ impl HaAgent {
                     .to_string(),
             );
         }
+
         self.steps.vip_withdrawn = (self.steps.vip_withdrawn || step == FailoverStep::RemoveVip)
             && self.observed.is_primary()
             && step != FailoverStep::AddVip;
+
         // Restoring a lost virtual IP is not a change of role either.
         let in_place = self.steps.repair_restart_running
             || (step == FailoverStep::AddVip && !self.core.has_job());
@@ -122,6 +126,7 @@ impl HaAgent {
                 self.settings.resource
             ));
         }
+
         let run_step = self.steps.role_change.prepare_step(step, in_place, &self.settings);
         let sender = self.sender.clone();
         self.steps.running.push(step);
@@ -159,6 +164,7 @@ impl HaAgent {
         if step == FailoverStep::ReconnectDrbd {
             self.retries.reset_kernel_log_timer();
         }
+
         self.steps.role_change.on_step_finished(step, succeeded, &self.settings);
         if self.steps.repair_restart_running
             && (step == FailoverStep::StartMaster
@@ -170,6 +176,7 @@ impl HaAgent {
             let _ = succeeded
                 && try_spawn_thread(move || after_full::verify_after_restart(&settings)).is_ok();
         }
+
         self.report_rollback_repair(step, &result);
         self.report_details.last_step_error = result.err();
         // A failed step of a role change is reported by the resulting fault or self-fence.
@@ -180,6 +187,7 @@ impl HaAgent {
         {
             log_message(&error.to_string());
         }
+
         if step == FailoverStep::StopMaster {
             self.observation_state.masks.mark_master_exit_reported();
             self.dispatch_event(CoreEvent::Notified(Notification::MasterStopped));

@@ -39,6 +39,7 @@ pub fn create_stop_marker(
     {
         return Ok(StopMarkerChange::Unchanged);
     }
+
     let _ = files::remove_if_exists(&var.join("stored"));
     if files::write_durably(
         &marker,
@@ -63,6 +64,7 @@ pub fn remove_stop_marker(settings: &HaSettings) -> StopMarkerResult {
     if !files::may_exist(&marker) {
         return Ok(StopMarkerChange::Unchanged);
     }
+
     let _ = files::remove_if_exists(&marker);
     if files::may_exist(&marker) {
         return Err(format!(
@@ -71,6 +73,7 @@ pub fn remove_stop_marker(settings: &HaSettings) -> StopMarkerResult {
             var.display()
         ));
     }
+
     // A durable write to the same directory also makes the removal durable.
     let _ = files::write_durably(&var.join("came-back"), &Timestamp::now().as_second().to_string());
     Ok(StopMarkerChange::Removed)

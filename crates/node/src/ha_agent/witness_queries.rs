@@ -64,6 +64,7 @@ impl HaAgent {
         else {
             return;
         };
+
         self.queries.outstanding_replies += 1;
         let witnesses = self.witnesses;
         self.with_monitors(|monitors, tick, _, _| monitors.on_core_action(tick, action, witnesses));
@@ -74,6 +75,7 @@ impl HaAgent {
                 reply: WitnessReply::Silent,
             });
         };
+
         match verb {
             WitnessVerb::Claim | WitnessVerb::Seize => {
                 // The token's text is generated now, because witnesses order claims by the uptime
@@ -91,6 +93,7 @@ impl HaAgent {
             }
             _ => {}
         }
+
         if verb == WitnessVerb::Seize {
             self.queries.seize_query_id = Some(query_id);
         }
@@ -106,6 +109,7 @@ impl HaAgent {
             let request =
                 WitnessRequest { resource, node, secret, verb, token, context: Some(context) };
             let timeout = Duration::from_millis(timeout);
+
             // A claim that a standby began during a network outage may get through when its peer is
             // back. That peer serves, and will need the votes.
             let is_still_needed = || not_before == 0 || !connected.load(Ordering::Relaxed);
@@ -116,6 +120,7 @@ impl HaAgent {
                 &request,
                 &tokens,
             );
+
             let _ = sender.send(AgentMessage::ForCore(CoreEvent::WitnessReplied {
                 query_id,
                 witness,

@@ -124,12 +124,14 @@ impl ActivityMonitor {
             let text =
                 |name: &str| fs::read(self.proc.join(format!("{pid}/{name}"))).unwrap_or_default();
             let stat = String::from_utf8_lossy(&text("stat")).into_owned();
+
             // The process name may contain any character.
             let Some((name, rest)) =
                 stat.split_once(" (").and_then(|(_, rest)| rest.rsplit_once(") "))
             else {
                 continue;
             };
+
             // Numbered as in proc(5).
             let field = |number: usize| {
                 rest.split(' ')
@@ -142,6 +144,7 @@ impl ActivityMonitor {
             {
                 continue;
             }
+
             let io = String::from_utf8_lossy(&text("io")).into_owned();
             let counts = io.lines().filter_map(|line| {
                 line.strip_prefix("rchar: ").or_else(|| line.strip_prefix("wchar: "))
@@ -152,6 +155,7 @@ impl ActivityMonitor {
                 + counts.filter_map(|count| count.parse::<u64>().ok()).sum::<u64>();
             memory = memory.max(field(23));
         }
+
         found.then_some(ActivityCounters {
             cpu_centis,
             transferred_mib: bytes / MIB,
@@ -187,6 +191,7 @@ mod tests {
                     }),
                 ) / 1000
             };
+
             assert_eq!(
                 (0..2000).find(|at| idle(*at) >= 45).unwrap_or(2000),
                 expected_timeout,
@@ -222,6 +227,7 @@ mod tests {
             )
         };
         assert_eq!(counters(None), None);
+
         for (number, name, session) in [
             (7, "mfsmaster", 7),
             (8, "mfsmaster (meta", 7),
@@ -241,6 +247,7 @@ mod tests {
             )
             .unwrap();
         }
+
         assert_eq!(
             [counters(None), counters(Some(5))],
             [Some((400, 10, 10_000)), Some((600, 15, 10_000))]

@@ -33,6 +33,7 @@ pub fn resolve_master_account(
     let name = |key: &str| read_config_value(cfg, key).unwrap_or_else(|| "mfs".to_owned());
     let user = name("WORKING_USER");
     let group = name("WORKING_GROUP");
+
     // Without the account's home, emergency metadata in it would go unexamined.
     crate::files::read_optional(passwd)
         .map_err(|e| format!("cannot read {}: {e}", passwd.display()))?;
@@ -45,6 +46,7 @@ pub fn resolve_master_account(
             .and_then(|number| number.parse().ok());
         number.ok_or_else(|| format!("mfsmaster cannot run: there is no {kind} {name} here"))
     };
+
     let home = account.as_deref().and_then(|account| account.split(':').nth(5)).map(str::to_owned);
     Ok((
         number("account", &user, account.as_deref())?,
@@ -101,6 +103,7 @@ mod tests {
             ],
             [Some("/two"), None, None]
         );
+
         fs::write(&file, "WORKING_USER = #12\nWORKING_GROUP = #13\n").unwrap();
         let passwd = dir.path().join("passwd");
         fs::write(&passwd, "root:x:0:0:root:/root:/bin/sh\nmfs:x:12:13::/var/lib/mfs:/bin/false\n")

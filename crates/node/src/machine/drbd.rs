@@ -168,6 +168,7 @@ pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
             _ => {}
         }
     }
+
     // While it comes up, the resource has neither a disk nor a connection, which DRBD 8 calls
     // `Unconfigured`. No disk has failed.
     if state.role == "Secondary"
@@ -178,6 +179,7 @@ pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
     {
         return DrbdResourceState::default();
     }
+
     // Operators and mfsctl expect the terms of DRBD 8.
     match (state.connection.as_str(), replication) {
         ("Connected", "Established" | "Off") => {}
@@ -198,6 +200,7 @@ mod tests {
                     srcversion: DA6B55A41DED5E58CDBAB30\n 0: cs:Connected ro:Primary/Secondary \
                     ds:UpToDate/Outdated C r-----\n    ns:0 nr:0\n";
         assert!(!is_drbd9(text));
+
         let state = parse_drbd8_state(text, "0");
         assert_eq!(
             (state.role(), state.peer_role(), state.link()),
@@ -228,9 +231,11 @@ mod tests {
             ["VerifyS", "VerifyT"].map(|name| state(name).link()),
             [DrbdLinkState::Connected; 2]
         );
+
         syncing
             .split(' ')
             .for_each(|name| assert_eq!(state(name).link(), DrbdLinkState::Syncing, "{name}"));
+
         // DRBD itself prints the first two for a value that it has no name for.
         for unknown in ["TOO_LARGE", "?", "Conn"].map(state) {
             assert_eq!(
@@ -238,6 +243,7 @@ mod tests {
                 (DrbdLinkState::StandAlone, false, true)
             );
         }
+
         assert!(
             !state("StandAlone").may_be_connected() && !state("WFConnection").may_be_connected()
         );
@@ -254,6 +260,7 @@ mod tests {
                     replication:SyncTarget peer-disk:UpToDate\n\
                     exists -\n";
         assert!(is_drbd9("version: 9.2.8 (api:2/proto:86-122)\n"));
+
         let state = parse_drbd9_state(text, "m2");
         assert_eq!(
             (state.role(), state.peer_role(), state.link()),
@@ -284,10 +291,12 @@ mod tests {
                 "m2",
             )
         };
+
         assert_eq!(
             [parse_drbd9_state(resource, "m2"), shown("Diskless", "StandAlone")],
             [DrbdResourceState::default(), DrbdResourceState::default()]
         );
+
         for up in [shown("UpToDate", "StandAlone"), shown("Diskless", "Connecting")] {
             assert_eq!([up.role, up.peer_role, up.peer_disk], ["Secondary", "Unknown", "DUnknown"]);
         }

@@ -65,10 +65,12 @@ impl DrbdEventStream {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
+
         let Ok(mut child) = command.spawn().inspect(crate::memory_protection::unprotect_child)
         else {
             return;
         };
+
         let lines =
             child.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).lines());
         for line in lines.map_while(Result::ok) {
@@ -80,6 +82,7 @@ impl DrbdEventStream {
                 self.signal_event(wake);
             }
         }
+
         if self.listening.swap(false, Ordering::SeqCst) {
             self.signal_event(wake);
         }

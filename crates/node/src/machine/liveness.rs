@@ -68,6 +68,7 @@ impl LivenessMonitor {
             }
             return (0, false);
         }
+
         if self.timestamps.is_none() {
             let timestamps = Arc::new(ProbeTimestamps::default());
             let shared = Arc::clone(&timestamps);
@@ -96,6 +97,7 @@ impl LivenessMonitor {
         let Some(timestamps) = &self.timestamps else { return (0, false) };
         let requested_at = timestamps.last_request_at.load(Ordering::Relaxed);
         let responded_at = timestamps.last_response_at.load(Ordering::Relaxed);
+
         // Time in which the whole machine was stalled does not count, because mfsmaster could not
         // answer then.
         let stalled_for =
@@ -103,6 +105,7 @@ impl LivenessMonitor {
         self.polled_at = now;
         self.responded_at = responded_at.max(self.responded_at + stalled_for);
         self.active_at = self.responded_at.max(self.active_at + stalled_for);
+
         // Only a request that was sent can go unanswered.
         if self.unanswered_for() < 2_000 || requested_at <= responded_at {
             self.last_sample = None;
@@ -110,11 +113,13 @@ impl LivenessMonitor {
             self.activity = None;
             return (now.saturating_sub(self.active_at), false);
         }
+
         // A snapshot of millions of files is one long computation.
         let activity =
             self.activity.get_or_insert_with(|| machine.master_activity_since(self.responded_at));
         self.active_at =
             self.active_at.max(activity.sample_last_activity(now, ACTIVITY_WINDOW_SECS));
+
         let idle = now.saturating_sub(self.active_at);
         let sample = machine.find_master_pid().and_then(|pid| machine.scheduler_state(pid));
         let (Some(sample), previous) = (sample, self.last_sample) else { return (idle, false) };
@@ -193,6 +198,7 @@ mod tests {
                 ),
             )
             .unwrap();
+
             let timestamps = ProbeTimestamps {
                 last_request_at: 101_000.into(),
                 last_response_at: 100_000.into(),

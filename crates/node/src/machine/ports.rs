@@ -77,11 +77,13 @@ impl MasterSocketCache {
         if self.descriptor_path.is_some() {
             return true;
         }
+
         let Some(listener) = read_listening_sockets(&proc.join("net/tcp"))
             .find(|candidate| candidate.is_bound_to("", port))
         else {
             return false;
         };
+
         let name = PathBuf::from(format!("socket:[{}]", listener.inode));
         // The descriptors are searched only once per socket: it may belong to another program, and
         // mfsmaster has thousands.

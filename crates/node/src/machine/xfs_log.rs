@@ -135,6 +135,7 @@ fn locate_log(superblock: &Sector) -> Option<(u64, u64)> {
         && (512..=65_536).contains(&block_bytes)
         && group_shift < 32
         && log_blocks != 0;
+
     if !superblock.starts_with(SUPERBLOCK_MAGIC)
         || !is_plausible
         || is_being_created
@@ -142,6 +143,7 @@ fn locate_log(superblock: &Sector) -> Option<(u64, u64)> {
     {
         return None;
     }
+
     // The upper bits of a block number are its allocation group, whose size need not be a power of
     // two.
     let first_block = (log_start >> group_shift)
@@ -191,6 +193,7 @@ fn find_cycle_change(
         written = head;
         head = log_sectors;
     }
+
     while head - written > 1 {
         let middle = written.midpoint(head);
         if cycle_of(&read_log(middle)?) == cycle {
@@ -199,6 +202,7 @@ fn find_cycle_change(
             head = middle;
         }
     }
+
     cycle
         .checked_mul(log_sectors)
         .and_then(|start| start.checked_add(head))
@@ -221,6 +225,7 @@ fn skip_incomplete_records(
         {
             break;
         }
+
         let sector = read_log(index)?;
         if cycle_of(&sector) < index / log_sectors {
             head = index;
@@ -311,6 +316,7 @@ mod tests {
                 disk[4096 + (index % 24) as usize * SECTOR_BYTES..][..16]
                     .copy_from_slice(words.map(u64::to_be_bytes).as_flattened());
             }
+
             std::fs::write(&image, &disk).unwrap();
             let head = if arrived & 31 == 31 { first + 5 } else { first };
             assert_eq!(
@@ -337,6 +343,7 @@ mod tests {
             std::fs::write(&image, disk).unwrap();
             read_journal_fingerprint(&image, 1 << 32 | 10).unwrap().unwrap()
         };
+
         let snapshot = fingerprint(10, 10);
         assert_eq!(fingerprint(24, 10), snapshot);
         for (case, written, fork) in
@@ -347,6 +354,7 @@ mod tests {
         for empty in [0, 1 << 32] {
             assert_eq!(read_journal_fingerprint(&image, empty).unwrap(), None);
         }
+
         std::fs::write(&image, [0; 4096]).unwrap();
         assert_eq!(read_journal_fingerprint(&image, 1 << 32 | 10).unwrap(), None);
     }
@@ -366,6 +374,7 @@ mod tests {
             let stamp = if sector % 5 == 0 { LOG_RECORD_MAGIC << 32 | cycle } else { cycle << 32 };
             disk[4096 + sector * SECTOR_BYTES..][..8].copy_from_slice(&stamp.to_be_bytes());
         }
+
         std::fs::write(&image, &disk).unwrap();
         assert_eq!(read_disk_position(&image, true).unwrap().offset, 3 << 32);
         // An external log has the start 0.

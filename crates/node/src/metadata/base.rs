@@ -74,6 +74,7 @@ pub fn try_find_newest_base(
             }
         }
     }
+
     let clean_metadata = bases.iter().find(|base| base.name == "metadata.mfs").cloned();
     let candidates =
         bases.into_iter().filter(|base| below.is_none_or(|below| base.version < below));

@@ -170,6 +170,7 @@ pub fn read_change_sequence(data: &Path, version: u64) -> Result<ChangeSequence,
             break;
         }
     }
+
     needed.reverse();
     let mut next = version;
     for log in needed.iter().filter(|log| may_reach_change(&log.path, version)) {
@@ -178,6 +179,7 @@ pub fn read_change_sequence(data: &Path, version: u64) -> Result<ChangeSequence,
             Err(missing) => return Err(ChangelogGap { missing, following_changelog: log.number }),
         }
     }
+
     Ok(ChangeSequence {
         next_id: next,
         changelog_numbers: needed.into_iter().map(|log| log.number).collect(),
@@ -203,6 +205,7 @@ fn follow_consecutive_changes(path: &Path, mut next: u64) -> Result<u64, ChangeR
             next += 1;
         }
     }
+
     match ahead {
         Some(ahead) => Err(ChangeRange { from: next, to: ahead - 1 }),
         None => Ok(next),

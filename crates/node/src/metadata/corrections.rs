@@ -201,6 +201,7 @@ impl ChangelogCorrector {
             self.replayable_order.insert(self.replayable_order.len() - before, change.to_owned());
             return true;
         }
+
         self.finish_lock_run();
         let within = |releases: std::ops::RangeInclusive<u32>| releases.contains(&self.patch_level);
         let fields = split_change(change);
@@ -313,6 +314,7 @@ impl ChangelogCorrector {
             }
             self.discard_position_if_unchanged(line);
         }
+
         if kind == "W" {
             self.write_flocks.insert(file, (owner, line, change));
         } else {
@@ -367,6 +369,7 @@ fn prefix_group_ids_with_zero(change: &str) -> Option<String> {
     if !groups.bytes().all(|byte| byte.is_ascii_digit() || byte == b',') {
         return None;
     }
+
     let add_zero = |group: &str| {
         if group.starts_with(|sign: char| matches!(sign, '1'..='9')) {
             format!("0{group}")
@@ -401,11 +404,13 @@ fn is_correction_of(corrected: &str, original: &str) -> bool {
     else {
         return false;
     };
+
     let new = split_change(corrected);
     let old = split_change(original);
     let field = |fields: &[&str], at: usize| fields.get(at).copied().unwrap_or_default().to_owned();
     let new_operation = field(&new, 0);
     let old_operation = field(&old, 0);
+
     // A corrected CHUNKADD gets an earlier time, so the times are not compared.
     if old_operation == "CHUNKADD"
         && new_operation == "CHUNKADD"
@@ -416,6 +421,7 @@ fn is_correction_of(corrected: &str, original: &str) -> bool {
     {
         return field(&new, 1) == field(&old, 1);
     }
+
     if corrected_head != original_head {
         return false;
     }
@@ -451,11 +457,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("changelog.0.mfs");
         std::fs::write(&path, lines.join("\n") + "\n").unwrap();
+
         let refused = refused.map_or("", |at| &lines[at]);
         let edits = compute_corrections(&path, patch_level, refused).unwrap();
         let edited = dir.path().join("edited");
         crate::metadata::edit::write_edited_copy(&path, edits.into_iter().map(Ok), &edited)
             .unwrap();
+
         let new = std::fs::read_to_string(&edited).unwrap();
         assert_eq!(new.lines().count(), changes.len());
         let other = new.lines().zip(&lines).enumerate().filter(|(_, (new, old))| new != old);

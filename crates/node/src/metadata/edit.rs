@@ -74,11 +74,13 @@ impl ChangelogEdits {
             io::copy(&mut source, &mut copy)?;
             copy.sync_all()?;
         }
+
         if self.body.is_empty() {
             return Ok(());
         }
         let mut edits: Vec<&ByteRangeEdit> = self.body.iter().chain(&self.tail).collect();
         edits.sort_by_key(|edit| (edit.offset, edit.length));
+
         let draft = self.draft_path();
         write_edited_copy(path, edits.into_iter().cloned().map(Ok), &draft)?;
         let draft_file = no_follow::open(&draft)?;
@@ -86,6 +88,7 @@ impl ChangelogEdits {
         files::copy_ownership(&draft, path)?;
         draft_file.sync_all()?;
         quarantine.create()?;
+
         let backup = quarantine.path().join(&self.backup_name);
         // An attempt that failed within the same second has made this link already.
         if crate::machine::config::is_same_file(path, &backup) {

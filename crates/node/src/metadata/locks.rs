@@ -57,6 +57,7 @@ pub fn find_writes_in_progress(
             .retain(|chunk, since| *chunk > 0 && *since + LOCK_TIMEOUT_SECONDS >= last.time),
         None => writes.locked_chunks.clear(),
     }
+
     let created = creations.still_locked_chunks(&writes.locked_chunks);
     Ok((writes, created))
 }
@@ -79,6 +80,7 @@ pub fn release_write_locks(
     let Some(last) = writes.last_change.filter(|_| !writes.locked_chunks.is_empty()) else {
         return Ok(());
     };
+
     let nonexistent = if created.is_empty() {
         Vec::new()
     } else {
@@ -90,6 +92,7 @@ pub fn release_write_locks(
             Vec::new()
         })
     };
+
     let mut lines = Vec::new();
     for chunk in writes.locked_chunks.keys() {
         let to_roll_back = nonexistent.iter().find(|new| new.chunk == *chunk);
@@ -99,6 +102,7 @@ pub fn release_write_locks(
         );
         lines.push((last.time, change));
     }
+
     append_changes(data, base, changes, &lines)?;
     log_message(&format!(
         "metadata: {} writes were in progress: their locks are released",
@@ -162,12 +166,14 @@ fn scan_changelog_tail(
         let Some(line) = ChangelogLine::parse(&lines.line).filter(|_| taken.has_newline) else {
             continue;
         };
+
         // After a gap a locked chunk may be gone, and mfsmaster does not start after an UNLOCK of a
         // chunk that is gone.
         if writes.last_change.is_none_or(|last| line.id != last.id + 1) {
             writes.locked_chunks.clear();
             creations.forget_all_files();
         }
+
         writes.last_change = Some(ChangeStamp { id: line.id, time: line.time });
         let number = |text: Option<&[u8]>| std::str::from_utf8(text?).ok()?.parse::<u64>().ok();
         let mut fields = line.arguments.split(|byte| *byte == b',');
@@ -183,6 +189,7 @@ fn scan_changelog_tail(
             "ROLLBACK" => number(fields.next_back()),
             _ => None,
         };
+
         unlocked.map(|chunk| writes.locked_chunks.remove(&chunk));
         if *bytes_left < new_chunks::CREATION_SCAN_BYTES {
             let arguments = String::from_utf8_lossy(line.arguments);

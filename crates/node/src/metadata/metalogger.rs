@@ -103,6 +103,7 @@ fn try_fetch_changes(
     if !environment.metalogger_dir.is_dir() {
         return Err((format!("there is no directory {source}"), false));
     }
+
     let window = ChangeRange {
         from: from.saturating_sub(COMPARISON_WINDOW).max(1),
         to: to.map_or(u64::MAX, |to| to + COMPARISON_WINDOW),
@@ -113,6 +114,7 @@ fn try_fetch_changes(
             MetadataFileKind::MetaloggerChangelog(_) | MetadataFileKind::MetaloggerChangelogBack(_)
         )
     };
+
     let metalogger_lines =
         read_lines_in_range(&environment.metalogger_dir, is_metalogger_file, window)
             .map_err(|()| (format!("lines of {source} with the same number differ"), false))?;
@@ -128,12 +130,14 @@ fn try_fetch_changes(
             .get(id)
             .is_some_and(|their| !super::corrections::is_same_change(line, their))
     });
+
     if let Some((id, _)) = differs {
         return Err((
             format!("change {id} in {source} is different: it followed another master"),
             false,
         ));
     }
+
     let mut missing = Vec::new();
     for id in from..=to.unwrap_or(u64::MAX - 1) {
         match metalogger_lines.get(&id) {
@@ -142,6 +146,7 @@ fn try_fetch_changes(
             None => return Err((format!("{source} has no change {id}"), true)),
         }
     }
+
     let is_in_both = |id: u64| metalogger_lines.contains_key(&id) && volume_lines.contains_key(&id);
     // If no earlier change is left on the volume, only the file system ID of the metadata can
     // confirm the match.
@@ -151,6 +156,7 @@ fn try_fetch_changes(
             false,
         ));
     }
+
     if to.is_some_and(|to| !is_in_both(to + 1)) {
         return Err((format!("{source} does not have what follows them"), true));
     }
@@ -177,6 +183,7 @@ fn read_lines_in_range(
         })
         .map(|e| e.path())
         .collect();
+
     paths.sort();
     let mut lines_by_id = LinesByChangeId::new();
     for path in paths.iter().filter(|path| may_reach_change(path, window.from)) {

@@ -174,6 +174,7 @@ pub fn known_chunkserver_addresses(
             }
         }
     }
+
     let mut addresses = BTreeSet::new();
     if let Some((duplicate, _)) =
         servers.into_iter().find(|(address, _)| !addresses.insert(*address))

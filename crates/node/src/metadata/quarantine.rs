@@ -80,6 +80,7 @@ impl QuarantineDirectory {
                 let _ = fs::hard_link(entry.path(), self.dir.join(&name));
             }
         }
+
         if prune_older {
             self.prune_old_directories();
         }

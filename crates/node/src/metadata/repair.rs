@@ -65,6 +65,7 @@ impl ChangelogRepairPlan {
             replayed: Vec::new(),
             repairs: Vec::new(),
         };
+
         if scan
             .logs
             .iter()
@@ -78,6 +79,7 @@ impl ChangelogRepairPlan {
                 environment.data_dir.display()
             ));
         }
+
         let stopped_cleanly = clean_version.is_some_and(|version| version >= scan.next_id);
         // Damage in front of a later change hides nothing: what it covers shows as a gap.
         let (earlier, latest) = scan
@@ -90,6 +92,7 @@ impl ChangelogRepairPlan {
             plan.plan_body_repairs(environment, base, scanned)?;
             plan.replace_tail(scanned, Vec::new());
         }
+
         // mfsmaster rotates its changelogs when it saves the metadata. So the metadata contain all
         // of a rotated changelog that ends directly before their version.
         let is_in_metadata = |scanned: &&ScannedChangelog| {
@@ -100,6 +103,7 @@ impl ChangelogRepairPlan {
         };
         let latest: Vec<&ScannedChangelog> =
             latest.iter().filter(|scanned| !is_in_metadata(scanned)).collect();
+
         for scanned in &latest {
             plan.plan_body_repairs(environment, base, scanned)?;
         }
@@ -132,6 +136,7 @@ impl ChangelogRepairPlan {
                 "damaged",
             );
         }
+
         if scanned.unusable_prefix > 0
             || scanned.breaks.iter().any(|sequence_break| sequence_break.missing.is_none())
         {
@@ -150,6 +155,7 @@ impl ChangelogRepairPlan {
                 );
                 continue;
             };
+
             let lines =
                 metalogger::fetch_changes(environment, base, from, Some(to)).map_err(|reason| {
                     format!(
@@ -213,6 +219,7 @@ impl ChangelogRepairPlan {
                 ));
             }
         };
+
         let text = self.accept_last_changes(from, &lines);
         self.replace_tail(first, text);
         for scanned in others {
@@ -235,6 +242,7 @@ impl ChangelogRepairPlan {
         if !(environment.was_full || metalogger::is_metalogger_ahead(environment, next)) {
             return Ok(());
         }
+
         let continues = match newest {
             Some(newest) => newest.last_id.is_some_and(|last| last + 1 == next),
             // Somebody may have deleted all changelogs. After a restore there are none either, but
@@ -246,6 +254,7 @@ impl ChangelogRepairPlan {
                     .map_err(|e| format!("cannot read {}: {e}", earlier.display()))?
             }
         };
+
         if !continues {
             return Ok(());
         }
@@ -355,6 +364,7 @@ impl ChangelogRepairPlan {
                 .iter()
                 .map(|edit| edit.offset..edit.offset + edit.length)
                 .collect();
+
             corrections.retain(|edit| !removed.iter().any(|range| range.contains(&edit.offset)));
             if !corrections.is_empty() {
                 self.repairs.push(RepairNote::Corrected { name: log.file_name() });
@@ -396,6 +406,7 @@ impl ChangelogRepairPlan {
                      free or add space"
                 );
             };
+
             // The next attempt must look for them too, even if they are no longer recent.
             let _ =
                 fs::OpenOptions::new().append(true).create(true).open(&environment.was_full_marker);

@@ -81,6 +81,7 @@ pub fn scan_changelogs(data: &Path, version: u64) -> Result<ChangelogScan, Strin
             break;
         }
     }
+
     let mut scan =
         ChangelogScan { logs: Vec::new(), next_id: version, sessions: SessionLog::default() };
     for log in needed.into_iter().rev() {
@@ -150,6 +151,7 @@ impl ChangelogScan {
                 tail.longest_line = tail.longest_line.max(taken.bytes);
                 continue;
             };
+
             tail.lines = 0;
             tail.longest_line = 0;
             if let Some(earlier) = unconfirmed.take().filter(|earlier| earlier.id < line.id) {
@@ -158,6 +160,7 @@ impl ChangelogScan {
             if line.id >= version {
                 self.sessions.record(&line, &lines.line);
             }
+
             let span = LineSpan { id: line.id, begin, end };
             if line.id > self.next_id {
                 unconfirmed = Some(span);
@@ -193,11 +196,13 @@ impl ChangelogScan {
             }
             return Ok(());
         }
+
         // mfsmaster refuses a gap in front of its first change, although the metadata contain what
         // is missing.
         if previous.is_some_and(|previous| previous + 1 < version) {
             log.unusable_prefix = previous_end;
         }
+
         let missing =
             (line.id > self.next_id).then(|| ChangeRange { from: self.next_id, to: line.id - 1 });
         if missing.is_some() || line.begin > previous_end {
@@ -207,6 +212,7 @@ impl ChangelogScan {
                 missing,
             });
         }
+
         self.next_id = self.next_id.max(line.id + 1);
         Ok(())
     }

@@ -96,6 +96,7 @@ pub(super) fn protect_sessions(
     if !needs_protection(&environment.version_output) {
         return Ok(());
     }
+
     // Of several files with the same version, mfsmaster loads the one that it finds first.
     let names = base::list_metadata_files(&environment.data_dir)
         .map_err(|e| format!("{}: {e}", environment.data_dir.display()))?;
@@ -106,12 +107,14 @@ pub(super) fn protect_sessions(
     let candidates = names.iter().filter(is_candidate).map(|name| environment.data_dir.join(name));
     let metadata_files: Vec<PathBuf> = candidates.chain(emergency_files.iter().cloned()).collect();
     let mut has_locks = replayed.has_locks;
+
     for path in &metadata_files {
         has_locks |= has_stored_locks(path).map_err(|e| format!("{}: {e}", path.display()))?;
     }
     if !has_locks {
         return Ok(());
     }
+
     let needed_logs: Vec<PathBuf> = list_changelogs(&environment.data_dir)
         .into_iter()
         .filter(|log| changes.changelog_numbers.contains(&log.number))
@@ -123,6 +126,7 @@ pub(super) fn protect_sessions(
         .flat_map(fs::metadata)
         .map(|meta| meta.len())
         .sum();
+
     let seconds = LOAD_BASE_SECONDS + bytes / LOAD_BYTES_PER_SECOND + RECONNECT_GRACE;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
     let earliest = u32::try_from((now + seconds).saturating_sub(environment.session_sustain))
@@ -131,6 +135,7 @@ pub(super) fn protect_sessions(
         raise_disconnection_times(path, earliest)
             .map_err(|e| format!("{}: {e}", path.display()))?;
     }
+
     let sessions = replayed.disconnected_before(earliest);
     // Emergency metadata may be ahead of the changelogs, and have other sessions.
     if may_append && emergency_files.is_empty() && !sessions.is_empty() {
@@ -146,6 +151,7 @@ pub(super) fn protect_sessions(
         lines.push((last_time, NO_OP_CHANGE.to_owned()));
         append_changes(&environment.data_dir, &base.name, changes, &lines)?;
     }
+
     log_message(&format!(
         "metadata: clients that do not reconnect keep their file locks for {seconds} s"
     ));
@@ -249,6 +255,7 @@ fn parse_sessions(
         fixed_size + 8 * usize::from(u16::from_be_bytes(*content.get(4..)?.first_chunk()?));
     let mut record = 6;
     let mut sessions = Vec::new();
+
     while number_at(record)? != 0 {
         let offset = record + fixed_size - 4;
         sessions.push(SavedSession {

@@ -84,6 +84,7 @@ impl DrbdResourceMonitor {
         if state == ResourceAvailability::Up || paused || tick.busy {
             return;
         }
+
         // This is not done in the background, because the agent would write the marker again.
         if self.unit_failed.swap(false, Ordering::Relaxed) && state == ResourceAvailability::Down {
             tick.files.remove("was-up");
@@ -91,6 +92,7 @@ impl DrbdResourceMonitor {
         if tick.now < self.next_check_at {
             return;
         }
+
         let settings = Arc::clone(tick.settings);
         let failed = Arc::clone(&self.unit_failed);
         self.next_check_at = tick.now
@@ -142,6 +144,7 @@ impl DrbdResourceMonitor {
                 self.state = None;
                 return;
             };
+
             self.taken_down_by_upgrade = was_upgraded == Some(true);
             if self.taken_down_by_upgrade {
                 log_message(&format!(
@@ -176,6 +179,7 @@ fn was_drbd_utils_just_upgraded(dpkg_log: &Path) -> Option<bool> {
     file.seek(SeekFrom::Start(meta.len().saturating_sub(32 << 10)))
         .and_then(|_| file.read_to_end(&mut tail))
         .ok()?;
+
     let text = String::from_utf8_lossy(&tail);
     let time = |line: &str| line.get(..19)?.parse::<DateTime>().ok();
     // The fields are date, time, action, package, old version and new version.

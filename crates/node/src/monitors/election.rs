@@ -40,6 +40,7 @@ impl ElectionMonitor {
             return;
         }
         self.next_check_at = tick.now + CHECK_INTERVAL_SECS;
+
         let marker_address = &tick.settings.election_address;
         let must_wait =
             tick.busy || paused || tick.files.active_timer("serve-on", tick.now).is_some();

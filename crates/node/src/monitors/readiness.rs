@@ -70,6 +70,7 @@ impl ReadinessMonitor {
             }
             return;
         }
+
         self.remove_result_until = None;
         let keepalived_stuck = matches!(
             tick.requested_role,
@@ -78,6 +79,7 @@ impl ReadinessMonitor {
             && tick.files.active_pause(tick.now).is_none();
         let since = keepalived_stuck.then(|| self.keepalived_stuck_since.unwrap_or(tick.now));
         self.keepalived_stuck_since = since;
+
         let keepalived_stuck = since.is_some_and(|since| tick.now >= since + 15);
         let due_at = self.next_check_at.get_or_insert(tick.now + 5);
         // A problem is checked again sooner.
@@ -116,6 +118,7 @@ fn check_readiness(
     if let Err(reason) = fence_path::check_fence_path(settings) {
         problems.add("fence", &format!("DRBD could not call the fence handler: {reason}"));
     }
+
     problems.check_witness_quorum(settings);
     problems.check_vip_conflict(settings, drbd_state);
     let now = uptime_ms() / 1000;
@@ -125,10 +128,12 @@ fn check_readiness(
         .chain(problems.lines.iter().cloned())
         .collect::<Vec<_>>()
         .join("\n");
+
     // If `/run` is full, the result is written in place, into the space of the previous one.
     if files::write_atomically(&result_file, &lines).is_err() {
         let _ = fs::write(&result_file, format!("{lines}\n"));
     }
+
     write_codes(settings, READINESS_CODES, &problems.codes);
     report_readiness(settings, now, &problems.lines, &previous);
     problems.lines
@@ -191,6 +196,7 @@ impl ReadinessProblems {
                 )
                 .unwrap_or_else(|output| output)
             };
+
         let mut states = output.lines().filter(|line| !line.contains(' '));
         let mut state = || states.next().unwrap_or("unknown").to_owned();
         let worker = state();
@@ -222,6 +228,7 @@ impl ReadinessProblems {
         } else if let Err(error) = start::check_configured_data_path(settings) {
             self.add("configuration", &error);
         }
+
         trial::read_last_trial_problems(settings)
             .iter()
             .for_each(|refused| self.add("settings", refused));
@@ -233,6 +240,7 @@ impl ReadinessProblems {
             );
             self.add("program", &message);
         }
+
         let unit = MASTER_UNIT_CACHE.get_or_query(&query_cache::systemd_unit_sources(), || {
             let output = run_with_timeout(
                 CHECK_TIMEOUT,
@@ -246,17 +254,20 @@ impl ReadinessProblems {
                 .to_owned();
             if state == "LoadState=loaded" { Ok(state) } else { Err(state) }
         });
+
         if let Err(unit) = unit {
             self.add(
                 "program",
                 &format!("the unit {} cannot be started ({unit})", settings.master_unit),
             );
         }
+
         let port = |key: &str, default: u16| {
             config::read_config_value(cfg, key)
                 .and_then(|port| port.parse().ok())
                 .unwrap_or(default)
         };
+
         // A socket that listens on every IPv6 address takes the port from IPv4 too.
         let any_ipv6_address = "00000000000000000000000000000000";
         let [ipv4, ipv6] = ["net/tcp", "net/tcp6"]
@@ -314,6 +325,7 @@ impl ReadinessProblems {
             );
             self.add("mount", &format!("the kernel cannot load XFS ({output}): {remedy}"));
         }
+
         let mount_point = &settings.mount_point;
         let mounts = LocalMachine::new(&settings.proc).read_mount_table();
         if !Path::new(mount_point).is_dir() {
@@ -322,12 +334,14 @@ impl ReadinessProblems {
                 &format!("there is no directory {mount_point} to mount the volume at"),
             );
         }
+
         if let Some(source) = find_mount_source(&mounts, mount_point) {
             self.add_volume_problem(
                 VolumeProblem::MountPointInUse,
                 &format!("{source} is mounted at {mount_point}"),
             );
         }
+
         // A promotion runs `drbdadm`, which reads its whole configuration first.
         let started = Instant::now();
         let backing_disk = match BACKING_DISK_CACHE
@@ -345,6 +359,7 @@ impl ReadinessProblems {
                 return self.add_volume_problem(VolumeProblem::Misconfigured, &message);
             }
         };
+
         if backing_disk.is_empty() {
             return;
         }
@@ -385,6 +400,7 @@ impl ReadinessProblems {
             );
             self.add("mount", &message);
         }
+
         let release =
             files::read_first_line(&settings.proc.join("sys/kernel/osrelease")).unwrap_or_default();
         if byte(101) & 15 != 5
@@ -392,6 +408,7 @@ impl ReadinessProblems {
         {
             return;
         }
+
         // The features that are needed to write the file system, and to read it.
         let write_features = byte(215);
         let read_features = byte(219);
@@ -401,6 +418,7 @@ impl ReadinessProblems {
             (read_features & 32, (5, 19)),
             (read_features & 192, (6, 10)),
         ];
+
         let mut numbers = release
             .split(|character: char| !character.is_ascii_digit())
             .map(|number| number.parse().unwrap_or(0_u32));
@@ -447,6 +465,7 @@ impl ReadinessProblems {
         if has_at_most_one_owner(&interface, &settings.address, &settings.vip) {
             return;
         }
+
         let vip_owners = list_owners_with_arping(&interface, &settings.vip);
         // A machine with two interfaces in one network answers on both, for each of its addresses.
         if vip_owners.len() > 1
@@ -476,6 +495,7 @@ fn read_first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
             .custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed())
             .open(&disk)
             .ok()?;
+
         // Direct I/O needs a buffer of a whole block that is aligned to the block size.
         let mut buffer = vec![0; 2 * 4096];
         let offset = buffer.as_ptr().align_offset(4096);
@@ -503,6 +523,7 @@ pub fn run_prove(settings: &HaSettings) -> (String, u8) {
         let role = if role.is_empty() { "not configured" } else { &role };
         return (format!("prove: this node is {role}, not a standby"), 1);
     }
+
     trial::run_config_trial(settings, true);
     let drbd_state = machine.read_drbd_state(settings);
     // No readiness is required of a node that is being promoted or was stopped on purpose.
@@ -516,6 +537,7 @@ pub fn run_prove(settings: &HaSettings) -> (String, u8) {
     } else {
         check_readiness(settings, &drbd_state, None)
     };
+
     if problems.is_empty() {
         ("this standby could take over".to_owned(), 0)
     } else {
@@ -542,6 +564,7 @@ mod tests {
             let problems = [format!("room /run has {now} KiB free")];
             report_readiness(&settings, now, &problems, &problems);
         }
+
         let alerts = crate::alert::RAISED_ALERTS.take();
         assert!(
             alerts.len() == 3

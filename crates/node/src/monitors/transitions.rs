@@ -48,6 +48,7 @@ impl RoleChangeReporter {
             && !tick.busy;
         let should_be_active =
             tick.requested_role == RequestedRole::Master && !tick.stopped_on_purpose && !paused;
+
         if is_active {
             if let Some((started_at, severity, reason)) = self.promotion.take() {
                 let tenths = now.saturating_sub(started_at) / 100;
@@ -77,6 +78,7 @@ impl RoleChangeReporter {
         } else {
             self.promotion = None;
         }
+
         if self.active
             && !tick.busy
             && !observed.is_primary()
@@ -179,6 +181,7 @@ pub fn report_health_change(tick: &TickContext) {
     if tick.stopped_on_purpose {
         return;
     }
+
     let is_standby = tick.observation.role == DrbdRole::Secondary;
     let link = tick.observation.link;
     let is_refused = is_standby && !tick.healthy && link == DrbdLinkState::StandAlone;
@@ -186,6 +189,7 @@ pub fn report_health_change(tick: &TickContext) {
     if (is_refused || is_reconnecting) && tick.files.exists(STANDALONE_ALERT_FILE) {
         return;
     }
+
     tick.files.update_value(STANDALONE_ALERT_FILE, is_refused.then_some("yes"));
     if !tick.healthy {
         let planned = tick.settings.run_dir.join("yield").exists();
@@ -216,6 +220,7 @@ pub fn report_end_of_refusals(tick: &TickContext) {
             );
         }
     }
+
     if observed.is_in_sync() {
         tick.files.remove(SPLIT_BRAIN_ALERT_FILE);
     }
@@ -261,6 +266,7 @@ pub fn report_fence_result(tick: &TickContext, may_continue: bool, count: Option
         );
         return raise_alert(AlertSeverity::Warning, "votes-won", &message);
     }
+
     let refused = count.tally.refused;
     if !tick.observation.is_primary() {
         let key = format!("{} {refused}", tick.files.read_value("lost").unwrap_or_default());
@@ -278,6 +284,7 @@ pub fn report_fence_result(tick: &TickContext, may_continue: bool, count: Option
             return raise_alert(AlertSeverity::Critical, "votes-lost", &message);
         }
     }
+
     let VoteCount { granted, answered, total, .. } = count;
     let message = format!(
         "no majority of the witnesses for this node ({role}, {connection}): {granted} of {total}, \
@@ -495,6 +502,7 @@ mod tests {
                 .replication_alerts(101, OUTDATED, Some(1))
                 .starts_with("notice replication-lost: m2 was shut down: ")
         );
+
         // The active master claims the votes all the same, and its HA agent may be restarted.
         fixture.votes = true;
         assert_eq!(fixture.replication_alerts(500, OUTDATED, Some(400)), "");
@@ -506,6 +514,7 @@ mod tests {
                 .starts_with("warning replication-lost: m2 was shut down and is not back")
         );
         assert_eq!(fixture.replication_alerts(1001, OUTDATED, Some(901)), "");
+
         fixture.votes = false;
         // A peer that keeps coming back and crashing is never gone for that long.
         assert!(fixture.lose_peer(1100, SYNCED, OUTDATED).starts_with("notice"));
@@ -517,11 +526,13 @@ mod tests {
         assert!(
             fixture.replication_alerts(1103, SYNCED, None).starts_with("notice replication-synced")
         );
+
         // A crashed peer becomes outdated through the votes, whichever state is observed first.
         assert!(fixture.lose_peer(1200, SYNCED, CRASHED).starts_with(lost));
         fixture.votes = true;
         assert_eq!(fixture.replication_alerts(1202, OUTDATED, Some(1)), "");
         assert!(fixture.lose_peer(1300, SYNCED, OUTDATED).starts_with(lost));
+
         // Switched off after `mfsctl stop`.
         fixture.down = true;
         let alerts = fixture.lose_peer(
@@ -547,6 +558,7 @@ mod tests {
             alerts.starts_with("warning ") && alerts.contains("this standby takes over"),
             "{alerts}"
         );
+
         fixture.healthy = false;
         let alerts = fixture.lose_peer(200, STANDBY, DISCONNECTED_STANDBY);
         assert!(
@@ -554,17 +566,20 @@ mod tests {
                 && alerts.contains("This standby does not take over: new memory"),
             "{alerts}"
         );
+
         fixture.healthy = true;
         fixture.write_state_file(
             "ready",
             "1\nkeepalived keepalived is inactive: nobody would elect this node",
         );
+
         let alerts = fixture.lose_peer(220, STANDBY, DISCONNECTED_STANDBY);
         assert!(
             alerts.starts_with("critical replication-lost")
                 && alerts.contains("does not take over: keepalived is inactive"),
             "{alerts}"
         );
+
         fixture.write_state_file("ready", "1\nmount the kernel cannot load XFS");
         assert!(
             fixture
@@ -572,6 +587,7 @@ mod tests {
                 .starts_with("warning replication-lost: "),
             "it tries, and that is told next"
         );
+
         fixture.write_state_file("hold", "9999 new switch");
         assert_eq!(
             fixture.lose_peer(300, STANDBY, DISCONNECTED_STANDBY),
@@ -582,6 +598,7 @@ mod tests {
             fixture.replication.next_peer_probe_at, 311,
             "and seldom: work on this one may take an hour"
         );
+
         while fixture.replication.peer_serving.load(Ordering::Relaxed) {
             std::thread::yield_now();
         }

@@ -103,6 +103,7 @@ impl VipCommandMonitor {
         if event == VipEvent::Lose && self.schedule.is_none() && !tick.files.exists(GAINED_FILE) {
             return;
         }
+
         let schedule = self.schedule.get_or_insert(RunSchedule::new(event));
         if schedule.event != event {
             *schedule = RunSchedule::new(event);
@@ -110,6 +111,7 @@ impl VipCommandMonitor {
                 .iter()
                 .for_each(|running| running.is_cancelled.store(true, Ordering::Relaxed));
         }
+
         if let Some(ended) = self.running.take_if(|running| running.thread.is_finished())
             && !ended.is_cancelled.load(Ordering::Relaxed)
         {
@@ -117,6 +119,7 @@ impl VipCommandMonitor {
             schedule.record_result(tick.now, result.is_ok());
             report_result(tick, schedule, result);
         }
+
         if self.running.is_none() && schedule.due_at.is_some_and(|due_at| tick.now >= due_at) {
             tick.files.write_value(GAINED_FILE, "yes");
             self.running = start_command(tick.settings, script, event);
@@ -139,6 +142,7 @@ fn start_command(settings: &HaSettings, script: &Path, event: VipEvent) -> Optio
             ("MFS_NODE", &settings.node),
             ("MFS_NODE_ADDRESS", &settings.address),
         ]);
+
     let is_cancelled = Arc::new(AtomicBool::new(false));
     let timeout = Duration::from_secs(settings.vip_command_timeout);
     let flag = Arc::clone(&is_cancelled);
@@ -172,6 +176,7 @@ fn report_result(tick: &TickContext, schedule: &RunSchedule, result: Result<(), 
         }
         return;
     };
+
     let reason: String =
         output.lines().last().unwrap_or_default().chars().take(MAX_REASON_CHARS).collect();
     log_message(&format!(
@@ -228,6 +233,7 @@ mod tests {
             "[ \"$MFS_EVENT $MFS_VIP $MFS_NODE\" = 'lose 10.0.0.1 a' ] || sleep 100",
         )
         .unwrap();
+
         let run = |timeout: u32, event, is_cancelled| {
             let settings = HaSettings::parse(&format!(
                 "NODE=a PEER=b VIP=10.0.0.1 VIP_COMMAND_WAIT={timeout}"
@@ -237,6 +243,7 @@ mod tests {
             running.is_cancelled.store(is_cancelled, Ordering::Relaxed);
             running.thread.join().unwrap().is_ok()
         };
+
         assert_eq!(
             [
                 run(50, VipEvent::Lose, false),

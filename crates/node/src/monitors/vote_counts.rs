@@ -90,10 +90,12 @@ impl VoteCounter {
             WitnessReply::Answered { .. } => replies.refused_by |= bit,
             WitnessReply::Silent | WitnessReply::Abstained { .. } => replies.silent |= bit,
         }
+
         let replies = *replies;
         if matches!(replies.verb, WitnessVerb::Claim | WitnessVerb::Hold) {
             self.last_claim = Some(replies);
         }
+
         let all_replied = (replies.granted_by | replies.refused_by | replies.silent)
             & witness_set.members()
             == witness_set.members();
@@ -137,6 +139,7 @@ pub fn report_witness_quorum(tick: &TickContext, count: &VoteCount) {
         if tick.files.active_timer("minority-grace", tick.now).is_some() {
             return;
         }
+
         tick.files.update_value("minority", Some("told"));
         if claim_notification_slot(
             &tick.settings.run_dir.join("told-minority"),
@@ -183,6 +186,7 @@ pub fn query_vote_holders(
                 },
             )
         };
+
         let spawn_query = |witness| {
             (
                 witness,
@@ -235,11 +239,13 @@ mod tests {
             revision: 0,
             known_report: Default::default(),
         };
+
         counter.register_query(7, WitnessVerb::ReportInSync);
         assert!(
             counter.record_reply(7, 0, granted, witness_set, true).is_none()
                 && counter.record_reply(7, 1, WitnessReply::Silent, witness_set, true).is_none()
         );
+
         let (_, count) =
             counter.record_reply(7, 2, WitnessReply::Silent, witness_set, true).unwrap();
         assert_eq!((count.answered, count.total, count.tally.quorate), (1, 3, false));

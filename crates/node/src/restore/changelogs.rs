@@ -99,6 +99,7 @@ pub fn leave_out_refused_change(
     {
         return Ok(false);
     }
+
     append_line(left_out_file, &refused.text)?;
     let is_left_out = |line: &ChangelogLine| {
         if is_chunk_deletion { line.operation == refused.operation } else { line.id == refused.id }

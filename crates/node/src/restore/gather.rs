@@ -65,6 +65,7 @@ pub fn run_gather_saved_copies(programs: &SystemTools, dirs: &[&str]) -> Restore
             &disk::list_plain_files(Path::new(dir)).unwrap_or_default(),
         )?;
     }
+
     for file in programs
         .find_emergency_files(MASTER_ACCOUNT)
         .into_iter()
@@ -106,6 +107,7 @@ pub fn run_gather_backups(dir: &Path, cluster: &str, named: Option<&Path>) -> Re
             print_report(&format!("damaged|{}\n", files::to_single_line(&error.to_string())))?;
             continue;
         }
+
         print_directory_report(&stored.path)?;
         // A backup from a clock that was ahead must not hide the ones that were made after it.
         if stored.is_sound() && stored.manifest.unix_time().is_some_and(|time| time <= now) {
@@ -161,6 +163,7 @@ fn render_file_report(file: &Path, newest_version: &mut u64) -> String {
     } else {
         Ok(String::new())
     };
+
     format!(
         "file|{name}|{}|{}\n{}",
         metadata.len(),
@@ -195,6 +198,7 @@ fn render_changelog_report(
     if size > MAX_CHANGELOG_BYTES {
         return Ok(format!("unread|larger than {MAX_CHANGELOG_BYTES} bytes\n"));
     }
+
     // ZFS compresses changelogs, but never to a 64th.
     if size.saturating_sub(allocated) > MAX_SPARSE_BYTES && allocated.saturating_mul(64) < size {
         return Ok("unread|sparse: most of it is not on the disk\n".to_owned());
@@ -205,6 +209,7 @@ fn render_changelog_report(
     {
         return Ok(format!("log|ends|{from}|{to}\n"));
     }
+
     let mut source = ReadUntilError::open(file);
     let mut log = ChangelogSummary::read(&mut source, size)?;
     // A read error exactly at the end of a line would otherwise go unnoticed.
@@ -251,6 +256,7 @@ fn render_scanned_changelog(log: &ChangelogSummary) -> String {
         meta_id,
         blocks,
     } = log;
+
     let missing = missing.iter().map(|gap| format!("gap|{}|{}\n", gap.from, gap.to));
     let blocks = blocks.iter().map(|block| {
         format!(

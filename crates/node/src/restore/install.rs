@@ -64,12 +64,14 @@ pub fn install_metadata(
             )
         })
     };
+
     if is_installed(work, data) {
         if disk::file_size_or_zero(&marker) == 0 {
             write_marker()?;
         }
         return Ok("installed=before\n".to_owned());
     }
+
     if is_mfsmaster_running()? {
         return Err("mfsmaster runs here: nothing was changed".to_owned());
     }
@@ -79,16 +81,19 @@ pub fn install_metadata(
             parent_or_self(&built.metadata_path).display()
         ));
     }
+
     let draft = path_with_suffix(data, ".mfsctl-new");
     // The leftover of an interrupted run may occupy the space that is needed.
     disk::remove_recursively(&draft)?;
     ensure_space_for_install(&built, data)?;
+
     let prepared = disk::create_directory(archive)
         .and_then(|()| build_data_directory(programs, &built, data, &draft, owner));
     if let Err(reason) = prepared.and_then(|()| archive_data_directory(data, archive)) {
         let _ = disk::remove_recursively(&draft);
         return Err(format!("{reason}: nothing was changed"));
     }
+
     sync_volume(data)?;
     let renamed = fs::rename(&draft, data)
         .with_path(&draft, &format!("cannot be renamed to {}", data.display()));
@@ -116,6 +121,7 @@ fn ensure_space_for_install(built: &RebuiltMetadata, data: &Path) -> RestoreResu
             .iter()
             .map(|name| disk::file_size_or_zero(&data.join(name)))
             .sum::<u64>();
+
     // The HA agent creates a new reserve once there is ample space.
     let reserve = volume.join(AGENT_DIRECTORY).join(RESERVE_FILE);
     let reserve_bytes = disk::file_size_or_zero(&reserve);
@@ -151,6 +157,7 @@ fn build_data_directory(
             disk::remove_recursively(&draft.join(name))?;
         }
     }
+
     let set_mode =
         |path: &Path, mode| fs::set_permissions(path, mode).with_path(path, "cannot be written");
     disk::list_entry_names(draft)?

@@ -137,6 +137,7 @@ impl<'a> InstalledMfsmaster<'a> {
         changelogs::apply_known_corrections(&scratch.dir, &self.version_line)?;
         changelogs::avoid_division_by_zero(&scratch.dir)?;
         disk::remove_recursively(&scratch.left_out_path())?;
+
         let began = Instant::now();
         loop {
             let left = timeout_seconds.saturating_sub(began.elapsed().as_secs());
@@ -148,6 +149,7 @@ impl<'a> InstalledMfsmaster<'a> {
             let Some(refused) = (status != 0).then(|| scratch.refused_change()).flatten() else {
                 return Ok(status);
             };
+
             if !changelogs::leave_out_refused_change(
                 &scratch.dir,
                 &refused,
@@ -183,6 +185,7 @@ impl<'a> InstalledMfsmaster<'a> {
             exports.display(),
             if self.has_restore_command { "" } else { "MATOML_LISTEN_PORT = none\n" }
         );
+
         // A master that starts needs one export, although nobody is served.
         for (file, text) in [(exports, "127.0.0.1 / ro\n"), (scratch.config_path(), &config)] {
             fs::write(&file, text)
@@ -203,11 +206,13 @@ impl<'a> InstalledMfsmaster<'a> {
         let status = self
             .run_isolated(scratch, timeout_seconds, flags, verb)
             .with_path(Path::new("mfsmaster"), "cannot be started")?;
+
         // The invalid port gives status 1. A higher one means that mfsmaster was killed, which
         // shows nothing about the metadata.
         if self.has_restore_command || status > 1 {
             return Ok(status);
         }
+
         let output = scratch.read_output_tail();
         let ended_by_port = output.lines().any(|line| {
             line.split_once("can't resolve ").is_some_and(|(_, what)| what.contains(":none"))
@@ -240,6 +245,7 @@ impl<'a> InstalledMfsmaster<'a> {
         if scoped {
             command.args(["--quiet", "--scope", "--", "timeout"]);
         }
+
         command
             .args(["-k", "10", &timeout_seconds.to_string()])
             .arg(&self.program)
@@ -247,9 +253,11 @@ impl<'a> InstalledMfsmaster<'a> {
             .arg("-c")
             .arg(scratch.config_path())
             .arg(verb);
+
         let log = File::create(&scratch.output_file)?;
         command.current_dir(&scratch.dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+
         // The child inherits the OOM score.
         let own_score = disk::read_text_or_empty(Path::new(OOM_SCORE_PATH));
         let _ = fs::write(OOM_SCORE_PATH, "1000");

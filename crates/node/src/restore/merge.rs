@@ -104,6 +104,7 @@ impl MergeSources {
             is_extending: false,
             summary: MergeSummary { next_id: self.version, ..MergeSummary::default() },
         };
+
         let mut file = BufWriter::new(File::create(out).with_path(out, "cannot be written")?);
         let mut changes = sorted.sorted_changes();
         let mut next_change = || {
@@ -114,6 +115,7 @@ impl MergeSources {
                     .filter(|change| until.is_none_or(|until| change.id < until)),
             )
         };
+
         let mut next = next_change()?;
         while let Some(change) = next {
             let mut candidate = MergeCandidate { change, in_both_copies: false };
@@ -128,6 +130,7 @@ impl MergeSources {
                     .with_path(out, "cannot be written")?;
             }
         }
+
         file.flush().with_path(out, "cannot be written")?;
         Ok(merge.summary)
     }
@@ -200,12 +203,14 @@ impl ChangelogMerger {
             }
             return Ok(());
         }
+
         if same_side || candidate.in_both_copies {
             return Err(format!(
                 "two different changes have the number {id} in the same copy: its files mix two \
                  histories"
             ));
         }
+
         let is_trailing_unlock = |unlocks: Option<u64>| unlocks.is_some_and(|first| id >= first);
         if is_trailing_unlock(self.unlocks.base)
             && self.overridden_side != Some(MergeSide::Extension)
@@ -222,6 +227,7 @@ impl ChangelogMerger {
                  its copy is not used"
             ));
         }
+
         self.summary.dropped += 1;
         Ok(())
     }
@@ -242,6 +248,7 @@ impl ChangelogMerger {
         if id < self.version {
             return Ok(false);
         }
+
         let is_certain = match only_side {
             Some(MergeSide::Extension) => {
                 self.is_extending
@@ -251,18 +258,21 @@ impl ChangelogMerger {
             Some(MergeSide::Base) => !self.is_extending,
             None => true,
         };
+
         if !is_certain {
             return Err(format!(
                 "change {id} is in only one of the two copies, and the changes around it cannot be \
                  compared: the copies are not merged"
             ));
         }
+
         self.is_extending = only_side == Some(MergeSide::Extension);
         summary.last_seen_id = id;
         if id > summary.next_id {
             summary.gap.get_or_insert(ChangeRange { from: summary.next_id, to: id - 1 });
             return Ok(false);
         }
+
         summary.next_id = id + 1;
         summary.changes += 1;
         summary.added += u64::from(self.is_extending);

@@ -33,6 +33,7 @@ pub fn reset_metalogger(
     if marker.exists() {
         return Ok(());
     }
+
     programs
         .run_systemctl("stop", unit)
         .map_err(|output| format!("{output}\n{unit} does not stop"))?;
@@ -40,6 +41,7 @@ pub fn reset_metalogger(
         == PreserveOutcome::Skipped)
         .then(|| create_quarantine_directory(work, dir))
         .transpose()?;
+
     // Next to the old files there must be space for as much again.
     let is_space_short =
         quarantine.is_some() && disk::check_free_space(dir, total_bytes_to_copy(dir)?).is_err();
@@ -60,6 +62,7 @@ pub fn reset_metalogger(
             None => disk::remove_recursively(&file)?,
         }
     }
+
     // Sync first: the marker may be on another disk, and must not become durable before these
     // changes.
     let quarantine_path = quarantine.as_ref().map(PinnedDirectory::path);
@@ -117,6 +120,7 @@ pub fn resync_metalogger(
     programs
         .run_systemctl("restart", unit)
         .map_err(|output| format!("{output}\n{unit} does not start"))?;
+
     let mut stalled_seconds = 0;
     let mut received = 0;
     while !(modified(&metadata).is_ok_and(|time| time > began)
@@ -138,6 +142,7 @@ pub fn resync_metalogger(
                 metadata.display()
             ));
         }
+
         if stalled_seconds == stall_timeout / 2 {
             let _ = programs.run_systemctl("restart", unit);
         }

@@ -83,6 +83,7 @@ pub fn preserve_copy(
     if mode == PreserveMode::Optional || name == "metalogger" {
         disk::remove_recursively(&skip_reason_file)?;
     }
+
     let from = &wrap_file_in_directory(work, from)?;
     if list_files_to_copy(from)?.is_empty() {
         return match mode {
@@ -93,6 +94,7 @@ pub fn preserve_copy(
             _ => Ok(PreserveOutcome::NothingToCopy),
         };
     }
+
     // A source that is itself an earlier copy has a checksum list.
     if disk::file_size_or_zero(&from.join(CHECKSUM_FILE)) > 0 && !is_copy_intact(from) {
         return Err(format!(
@@ -100,6 +102,7 @@ pub fn preserve_copy(
             from.display()
         ));
     }
+
     if is_copy_intact(&to) {
         if has_same_files(from, &to, mode)? {
             return Ok(PreserveOutcome::SavedIn(to));
@@ -110,6 +113,7 @@ pub fn preserve_copy(
             .unwrap_or_default();
         fs::rename(&to, older).with_path(&to, "cannot be moved away")?;
     }
+
     let draft = path_with_suffix(&to, ".new");
     // Remove the leftover of an interrupted run.
     disk::remove_recursively(&draft)?;
@@ -177,6 +181,7 @@ fn copy_files_consistently(
         PreserveMode::Optional => disk::check_free_space(work, bytes)?,
         _ => disk::require_free_space(work, bytes)?,
     }
+
     // The listing includes the inodes, so that a rotation changes it.
     let listing = || -> RestoreResult<Vec<_>> {
         Ok(list_files_to_copy(from)?

@@ -170,6 +170,7 @@ impl RebuildRequest<'_> {
                 copy.display()
             ));
         }
+
         let head = MetadataIdentity::read(&source)?;
         if let Some((actual, expected_id)) = head
             .file_system_id
@@ -183,6 +184,7 @@ impl RebuildRequest<'_> {
                 source.display()
             ));
         }
+
         let same_file_system = head
             .file_system_id
             .as_deref()
@@ -190,12 +192,14 @@ impl RebuildRequest<'_> {
             .map_or(Ok(false), |(id, copy)| has_metadata_with_id(copy, id))?;
         let sources = MergeSources::new(head.version, &self.base, self.extension.as_deref())?;
         disk::recreate_empty_directory(&scratch)?;
+
         // Space is needed for the old and the new metadata, and twice for the merged changelog
         // while it is corrected.
         disk::require_free_space(
             self.work,
             2 * (disk::file_size_or_zero(&source) + sources.total_bytes()),
         )?;
+
         let merged = sources.write_merged_changelog(
             self.stop_at_target.then_some(self.target_version),
             same_file_system,
@@ -207,6 +211,7 @@ impl RebuildRequest<'_> {
                 source.display()
             ));
         }
+
         if merged.next_id < self.target_version {
             let gap = merged.gap.map_or_else(String::new, |gap| {
                 format!(": changes {} to {} are missing", gap.from, gap.to)
@@ -216,6 +221,7 @@ impl RebuildRequest<'_> {
                 merged.next_id, self.target_version
             ));
         }
+
         no_follow::copy(&source, &scratch.join("metadata.mfs.back"))
             .with_path(&source, "cannot be copied")?;
         disk::write_text_durably(
@@ -243,11 +249,13 @@ impl RebuildRequest<'_> {
             user,
             group,
         };
+
         let began = Instant::now();
         match master.replay_changelogs(&scratch, MAX_REBUILD_SECONDS)? {
             0 => {}
             status => return Err(describe_replay_failure(&scratch, status)),
         }
+
         let took = began.elapsed().as_secs();
         let output_path = scratch.dir.join("metadata.mfs");
         let MetadataIdentity { version, file_system_id: id } = MetadataIdentity::read(&output_path)
@@ -259,6 +267,7 @@ impl RebuildRequest<'_> {
                 expected.version
             ));
         }
+
         let id = id.unwrap_or_default();
         if let Some(expected_id) =
             expected.file_system_id.as_ref().filter(|expected_id| **expected_id != id)
@@ -268,15 +277,18 @@ impl RebuildRequest<'_> {
                  used"
             ));
         }
+
         if disk::file_size_or_zero(&scratch.left_out_path()) > 0 {
             fs::rename(scratch.left_out_path(), self.work.join("left-out"))
                 .with_path(&scratch.left_out_path(), "cannot be moved")?;
         }
+
         let result = self.work.join("result");
         let draft = path_with_suffix(&result, ".new");
         let metadata = draft.join("metadata.mfs");
         disk::recreate_empty_directory(&draft)?;
         fs::rename(&output_path, &metadata).with_path(&output_path, "cannot be moved")?;
+
         let bytes = disk::file_size_or_zero(&metadata);
         let sum = disk::sha256_of_file(&metadata).with_path(&metadata, "cannot be read back")?;
         let inputs = self.inputs_fingerprint(name);
@@ -332,6 +344,7 @@ fn render_merge_summary(name: &str, base: &MetadataIdentity, merged: &MergeSumma
         gap,
         last_seen_id: beyond,
     } = merged;
+
     let [first_time, last_time] = [first_time, last_time]
         .map(|time| time.map_or_else(|| "-".to_owned(), |time| time.to_string()));
     let gap = gap.map_or_else(String::new, |gap| format!("{} {}", gap.from, gap.to));
@@ -361,6 +374,7 @@ fn describe_replay_failure(scratch: &ReplayDirectory, status: i32) -> String {
     let contains_any = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
     let complaints =
         ["error", "wrong", "found", "missing", "hole", "cannot", "can't", "not enough", "denied"];
+
     // Never pass on mfsmaster's advice to use -i, with which it skips whatever it cannot read.
     let lines: Vec<&str> = output
         .lines()

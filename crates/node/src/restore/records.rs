@@ -45,6 +45,7 @@ pub fn record_restore_begin(home: &Path, run: &str, plan: &str) -> RestoreResult
     let in_progress_file = home.join(IN_PROGRESS_FILE);
     disk::create_traversable_directory(&work)?;
     disk::write_text_durably(&work.join("plan"), plan)?;
+
     // An earlier run of this restore may have been undone. A metalogger that was started since then
     // again has changes that will be given up.
     disk::remove_recursively(&work.join("ended"))?;
@@ -61,6 +62,7 @@ pub fn record_restore_begin(home: &Path, run: &str, plan: &str) -> RestoreResult
         no_follow::copy(&in_progress_file, &earlier).with_path(&earlier, "cannot be written")?;
         disk::sync_path(&earlier)?;
     }
+
     disk::sync_path(&work)?;
     disk::write_text_durably(&in_progress_file, run)
 }
@@ -76,11 +78,13 @@ pub fn record_restore_end(home: &Path, run: &str, outcome: &str) -> RestoreResul
     if read_first_line(&in_progress_file).is_some_and(|last| last == run) {
         disk::remove_recursively(&in_progress_file)?;
     }
+
     let earlier = work.join("earlier");
     if outcome == "undone" && earlier.exists() && !in_progress_file.exists() {
         fs::rename(&earlier, &in_progress_file)
             .with_path(&in_progress_file, "cannot be written")?;
     }
+
     // Remove only temporary files. The copies of the original data stay.
     let is_temporary = |name: &&String| {
         name.ends_with(".new")

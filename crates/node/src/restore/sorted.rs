@@ -78,6 +78,7 @@ impl ChangelogIndex {
                 else {
                     continue;
                 };
+
                 match &mut open {
                     Some(run) if id == run.last_id || id == run.last_id + 1 => {
                         run.last_id = id;
@@ -149,10 +150,12 @@ impl SortedChangeReader<'_> {
                 Box::new(OpenRun { lines, next })
             }
         };
+
         let Some(after) = read_next_change(&mut open.lines, *side)? else {
             return Ok(Some(open.next));
         };
         self.heap.push(Reverse((after.id, run_index)));
+
         let change = std::mem::replace(&mut open.next, after);
         *slot = Some(open);
         Ok(Some(change))
@@ -202,10 +205,12 @@ mod tests {
                         text: line.into_bytes(),
                     }));
                 }
+
                 let path = dir.path().join(log.to_string());
                 std::fs::write(&path, text + "41: 1|ACCESS(1)").unwrap();
                 logs.push((side, path));
             }
+
             all.sort_by_key(|change| change.id);
             let sorted = ChangelogIndex::build(logs, from).unwrap();
             let mut changes = sorted.sorted_changes();

@@ -54,11 +54,13 @@ fn replay_and_report(
         // Use numeric IDs, because the user and group may have no names, as in a container.
         (geteuid().as_raw().to_string(), getegid().as_raw().to_string())
     };
+
     // mfsmaster may pass through this directory, but cannot put links in the place of the files
     // that this process writes there.
     programs.chown_recursively(scratch_root, &format!("{}:{group}", geteuid().as_raw()))?;
     rustix::fs::chmod(scratch_root, 0o710.into())
         .map_err(|error| format!("{}: {error}", scratch_root.display()))?;
+
     let scratch = ReplayDirectory {
         dir: scratch_root.join("data"),
         output_file: scratch_root.join("log"),

@@ -169,6 +169,7 @@ pub fn download_backup(
     // Unless CHANGELOG_SAVE_MODE is 2, the change that the master has just reported may not be in
     // its changelog yet.
     std::thread::sleep(Duration::from_millis(1200));
+
     let partial = store.begin_backup()?;
     // The files are synced last, because the master closes a connection that is silent for ten
     // seconds.
@@ -176,6 +177,7 @@ pub fn download_backup(
         .iter()
         .try_for_each(File::sync_all)
         .map_err(failed_at(partial.path()))?;
+
     let source = format!("{}:{}", config.vip, config.metalogger_port);
     let spec = DownloadSpec {
         dir: source,
@@ -235,6 +237,7 @@ fn run_after_command(
     command.args(["-ec", r#"eval "$MFS_AFTER_BACKUP""#]).env("MFS_AFTER_BACKUP", script);
     command.env("MFS_BACKUP", backup).env("MFS_BACKUP_DIRECTORY", backup::parent_directory(backup));
     command.env("MFS_EXPIRE", if may_expire { "yes" } else { "no" });
+
     let started_at = Instant::now();
     let outcome =
         subprocess::run_while(&mut command, || started_at.elapsed() < AFTER_COMMAND_TIMEOUT)?;

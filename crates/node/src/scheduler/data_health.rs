@@ -37,6 +37,7 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
     if context.query_serving_master().is_err() {
         return Ok(());
     }
+
     let report = MasterClient::query_report(&mut context.connect_to_master(config.client_port)?)?;
     let boot_id = files::read_first_line(&settings.proc.join("sys/kernel/random/boot_id"))
         .unwrap_or_default();
@@ -51,6 +52,7 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
         let record = state.records.get(&job.key());
         let problem = record.and_then(|record| problems::check_job(job, record, unix_time()));
         let subject = job.fixed_node().unwrap_or(CLUSTER);
+
         // A job that has begun to fail is no longer reported as overdue, but has not recovered.
         match problem.as_ref().map(|problem| problem.kind) {
             Some(ProblemKind::BackupFailed) => {
@@ -61,6 +63,7 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
             }
             _ => {}
         }
+
         observation.add(subject, problem);
         observation.add(
             subject,
@@ -69,12 +72,14 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
                 .flat_map(|record| problems::check_retention(job, record, unix_time())),
         );
     }
+
     observation.add(CLUSTER, problems::check_pause(&state.pause));
     let verifier = VolumeVerifier { settings: &settings, role: DrbdRole::Primary };
     match verifier.read_differing_kib() {
         Some(kib) => observation.add(CLUSTER, problems::check_volume_copies(kib)),
         None => observation.mark_unknown(CLUSTER, &[ProblemKind::VolumeCopiesDiffer]),
     }
+
     context.update_state(|state| {
         // An alert counts as sent only when it is queued. Otherwise the next check raises it again.
         let mut tracker = state.alerts.clone();
@@ -104,6 +109,7 @@ fn queue_alert(settings: &HaSettings, notification: &HealthNotification) -> Resu
         (severity, id.to_owned(), format!("{text} ({id})"))
     };
     log_message(&text);
+
     let file = alert::write_to_inbox(&settings.alert_inbox, severity, &kind, &text);
     file.map(drop).ok_or("the alert cannot be queued").map_err(failed_at(&settings.alert_inbox))
 }
@@ -150,6 +156,7 @@ fn observe_chunkservers_and_chunks(
     });
     let mut has_lost_copies = false;
     let mut is_counting = !report.chunks.progress.is_settled();
+
     for ((name, server), answer) in servers.into_iter().zip(answers) {
         match answer {
             // Maintenance mode prevents a new alert, but does not resolve an earlier one.
@@ -170,6 +177,7 @@ fn observe_chunkservers_and_chunks(
             }
         }
     }
+
     if is_counting {
         return observation.mark_unknown(CLUSTER, &[ChunksMissing, ChunksEndangered]);
     }
@@ -224,6 +232,7 @@ fn observe_unlisted_daemons(
             (member.is_metalogger && !has_metalogger).then(problems::metalogger_away),
             (member.is_chunkserver && chunkserver.is_none()).then(problems::chunkserver_never_seen),
         ];
+
         for problem in absences.into_iter().flatten() {
             if is_planned
                 || chunkserver.is_some_and(|server| server.maintenance != MaintenanceMode::Off)

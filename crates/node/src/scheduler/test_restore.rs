@@ -49,12 +49,14 @@ fn restore_in(
         download_backup(context, &store)?
     };
     backup::verify_checksums(&path).inspect_err(|_| RestoreProof::remove(&path))?;
+
     let contents = backup::read_metadata_directory(&path).map_err(failed_at(&path))?;
     let metadata_bytes = contents.file(&manifest.base).map_or(0, |file| file.size);
     require_free_space(
         scratch,
         contents.files.iter().map(|file| file.size).sum::<u64>() + 2 * metadata_bytes,
     )?;
+
     let memory = backup::estimate_master_memory(metadata_bytes, MAX_MEMORY_PER_METADATA_BYTE);
     warm::check_memory(&context.ha_settings()?, memory)
         .map_err(|reason| JobError::Failed(reason.text))?;
@@ -62,6 +64,7 @@ fn restore_in(
         fs::copy(path.join(&file.name), scratch.join("data").join(&file.name))
             .map_err(failed_at(&path))?;
     }
+
     // The next backup must not wait for the test. Its retention may then remove the tested backup.
     drop(store);
     let output = restore::run_verify_in_background(scratch, backup::TEST_RESTORE_TIMEOUT_SECONDS)
@@ -77,6 +80,7 @@ fn restore_in(
         }
         .write(&path)?;
     }
+
     Ok(JobResult {
         path: stores_backups.then(|| path.display().to_string()),
         metadata_version: Some(manifest.version),

@@ -82,12 +82,14 @@ pub fn check_for_missing_changes(
     if !full_marker.exists() && is_writing_to_deleted_changelog(settings) {
         let _ = fs::write(&full_marker, "");
     }
+
     let now = uptime_ms() / 1000;
     let next: u64 =
         files::read_first_line(&full_marker).and_then(|at| at.parse().ok()).unwrap_or(0);
     if !full_marker.exists() || now < next {
         return;
     }
+
     let recheck_in =
         |seconds: u64| drop(files::write_atomically(&full_marker, &(now + seconds).to_string()));
     recheck_in(10);
@@ -98,6 +100,7 @@ pub fn check_for_missing_changes(
     {
         return;
     }
+
     let reason = match verify_changes_on_volume(settings) {
         None => return,
         Some(Ok(reached)) => {
@@ -115,15 +118,18 @@ pub fn check_for_missing_changes(
         }
         Some(Err(reason)) => reason,
     };
+
     let before = files::read_first_line(&gap_marker);
     let record_stage =
         |stage: &str| drop(files::write_atomically(&gap_marker, &format!("{stage} {reason}")));
     let Some(before) = before else { return record_stage("seen") };
     recheck_in(60);
+
     let before = before.split(' ').next().unwrap_or_default();
     if !matches!(before, "seen" | "full") {
         return;
     }
+
     let cause = if is_writing_to_deleted_changelog(settings) {
         "somebody deleted changelog.0.mfs"
     } else {
@@ -240,6 +246,7 @@ mod tests {
                 let _ = stream.write_all(&answer);
             }
         });
+
         let dir = tempfile::tempdir().unwrap();
         let text = format!(
             "NODE=m1 PEER=m2 VIP=127.0.0.1 MASTER_PORT={port} PROC={0}/proc RUN={0} \
@@ -249,6 +256,7 @@ mod tests {
         let data = dir.path().join("data");
         fs::create_dir(&data).unwrap();
         fs::write(data.join("metadata.mfs.back"), "MFSM NEW").unwrap();
+
         let lines = (1..=last)
             .filter(|change| !missing.contains(change))
             .map(|change| format!("{change}: 1795|CREATE(1,f{change})\n"));
@@ -283,6 +291,7 @@ mod tests {
                 None,
                 "no room to store them"
             );
+
             let reason = restart_request_after_two_checks(&settings, 800).unwrap();
             assert!(
                 reason.starts_with("the volume was full and ") && reason.contains(expected),
@@ -292,6 +301,7 @@ mod tests {
                 take_restart_request(&settings).is_some()
                     && take_restart_request(&settings).is_none()
             );
+
             verify_after_restart(&settings);
             assert_eq!(restart_request_after_two_checks(&settings, 800), None, "never a loop");
             files::remove_if_exists(&settings.run_dir.join("holed")).unwrap();
@@ -301,6 +311,7 @@ mod tests {
                 "not within an hour"
             );
         }
+
         let (_dir, settings) = start_mock_master(20, 0..0);
         assert_eq!(restart_request_after_two_checks(&settings, 800), None);
         assert!(!settings.run_dir.join("was-full").exists());

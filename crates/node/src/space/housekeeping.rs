@@ -84,6 +84,7 @@ fn check_space_for_next_save(settings: &HaSettings) {
     if was_saving || temp_file.exists() {
         return;
     }
+
     let was_tight = marker.exists();
     if space.free_mib >= if was_tight { needed * 5 / 4 } else { needed } {
         let _ = files::remove_if_exists(&marker);
@@ -120,6 +121,7 @@ fn maintain_reserve(settings: &HaSettings, space: VolumeSpace, thresholds: Space
         }
         let _ = fs::remove_file(&file);
     }
+
     if thresholds.reserve_mib == 0 || space.free_mib < thresholds.reserve_mib * 3 {
         return;
     }
@@ -183,6 +185,7 @@ fn trim_rotated_changelogs(data: &Path) {
         else {
             continue;
         };
+
         let closed = log.metadata().and_then(|meta| meta.modified()).is_ok_and(|changed| {
             SystemTime::now()
                 .duration_since(changed)

@@ -71,6 +71,7 @@ pub fn select_emergency_metadata(
         let is_ours = meta.is_file()
             && meta.uid() == master_uid
             && is_from_last_start(settings, &meta).map_err(undecided)?;
+
         if is_ours
             && !was_volume_changed_since(settings, &file, &meta, start_files).map_err(undecided)?
         {
@@ -81,6 +82,7 @@ pub fn select_emergency_metadata(
             used.push(file);
             continue;
         }
+
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
         let renamed = directory.join(format!("{EMERGENCY_FILE}.aside-{now}"));
         fs::rename(&file, &renamed).map_err(|e| {
@@ -94,6 +96,7 @@ pub fn select_emergency_metadata(
             file.display(),
             renamed.display()
         ));
+
         let message = format!(
             "old emergency metadata of an earlier mfsmaster is not used; it is kept as {}",
             renamed.display()
@@ -125,6 +128,7 @@ fn was_volume_changed_since(
     {
         return Ok(true);
     }
+
     let emergency = u64::try_from(emergency.mtime()).unwrap_or(0);
     // The list may name a changelog that the repair has yet to create.
     let logs = start_files

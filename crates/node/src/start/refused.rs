@@ -28,10 +28,12 @@ pub fn record_failed_start(settings: &HaSettings, master_output: &str) -> (Strin
     if change_id.is_none() && !master_output.trim().is_empty() {
         return (explanation, false);
     }
+
     let change = change_id
         .and_then(|change_id| find_dispensable_change(&settings.data_path, change_id))
         .unwrap_or_default();
     let refusals_file = settings.agent_directory().join(REFUSED_CHANGES_FILE);
+
     // Without the record of the earlier attempts, nothing would limit further ones.
     let Ok(before) = files::read_optional(&refusals_file) else { return (explanation, false) };
     if before
@@ -39,6 +41,7 @@ pub fn record_failed_start(settings: &HaSettings, master_output: &str) -> (Strin
     {
         return (explanation, false);
     }
+
     let recorded = fs::OpenOptions::new()
         .append(true)
         .create(true)

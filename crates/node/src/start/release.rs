@@ -69,6 +69,7 @@ pub fn handle_release_change(
         log_message(&format!("metadata: {message}"));
         None
     });
+
     let before = before.and_then(|text| text.lines().next().map(str::to_owned));
     if let Some(before) = before.filter(|before| !before.is_empty() && *before != release) {
         let message = format!("MooseFS {release} starts, {before} served before");
@@ -140,6 +141,7 @@ fn copy_metadata_of_old_release(
         .flat_map(fs::read_dir)
         .flatten()
         .flatten();
+
     // Earlier copies are deleted only for a lack of space that was measured.
     let stats = rustix::fs::statvfs(&settings.var_dir)
         .map_err(|e| format!("{}: {e}", settings.var_dir.display()))?;
@@ -155,11 +157,13 @@ fn copy_metadata_of_old_release(
             (size + SPARE_BYTES) >> 20
         ));
     }
+
     copies::copy_with_checksums(&settings.data_path, &names, &draft)
         .and_then(|_| {
             copies::verify_copy(&draft).ok_or_else(|| "their copy is different".to_owned())
         })
         .inspect_err(|_| drop(fs::remove_dir_all(&draft)))?;
+
     let _ = fs::remove_dir_all(&destination);
     fs::rename(&draft, &destination)
         .and_then(|()| files::sync_parent_directory(&destination))

@@ -127,6 +127,7 @@ fn newest_change_since_last_trial(settings: &HaSettings) -> Option<SystemTime> {
         accounts.join("group"),
         accounts.join("ld.so.cache"),
     ];
+
     let sources = configurations
         .filter(|path| path.extension().is_some_and(|end| end == "cfg"))
         .chain(program)
@@ -349,6 +350,7 @@ fn prepare_trial_directory(settings: &HaSettings, config_text: &str) -> io::Resu
     let cfg = &settings.master_cfg;
     let data = trial_dir.join("data");
     fs::create_dir_all(&data)?;
+
     let overrides = "SYSLOG_IDENT = mfs-trial\n\
                      NICE_LEVEL = 19\n\
                      LOCK_MEMORY = 0\n\
@@ -361,6 +363,7 @@ fn prepare_trial_directory(settings: &HaSettings, config_text: &str) -> io::Resu
             let _ = std::os::unix::fs::chown(path, Some(user), Some(group));
         }
     }
+
     // mfsmaster's user must be able to reach the directory, regardless of who created its parent.
     for dir in [&settings.run_dir, &trial_dir] {
         let mode = fs::metadata(dir)?.permissions().mode();
@@ -512,6 +515,7 @@ mod tests {
         let etc = dir.path().join("etc");
         let began = dir.path().join("trial-began");
         fs::create_dir(&etc).unwrap();
+
         let text = format!(
             "NODE=m1 PEER=m2 VIP=127.0.0.9 RUN={0} MASTER_CFG={1}/m.cfg PASSWD={1}/passwd",
             dir.path().display(),
@@ -525,17 +529,20 @@ mod tests {
                 .set_modified(SystemTime::now() + Duration::from_secs(seconds))
                 .unwrap()
         };
+
         let mut first_due = |from: u64| {
             (from..from + 2 * TRIAL_INTERVAL_SECONDS)
                 .find(|now| trial.poll_due(&settings, *now, false))
         };
         assert_eq!(first_due(1000), Some(1005));
+
         touch_in_future(&began, 10);
         touch_in_future(&etc.join("m.cfg"), 20);
         assert_eq!(first_due(2000), Some(2005));
         touch_in_future(&began, 30);
         fs::write(dir.path().join("untried"), "").unwrap();
         assert_eq!(first_due(3000), Some(3120));
+
         fs::remove_file(dir.path().join("untried")).unwrap();
         assert_eq!(first_due(3121), Some(3121 + TRIAL_INTERVAL_SECONDS));
     }

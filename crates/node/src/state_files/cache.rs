@@ -82,6 +82,7 @@ impl StateFileCache {
             state.inotify =
                 Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok().map(Arc::new);
         }
+
         let changes = Change::IN_MODIFY | Change::IN_CREATE | Change::IN_DELETE | Change::IN_MOVE;
         let inotify = state.inotify.clone();
         let names: Vec<String> =
@@ -247,6 +248,7 @@ mod tests {
         let cache = StateFileCache::new(dir.path());
         let file = dir.path().join("hold");
         cache.watch();
+
         let changes: [(&dyn Fn() -> std::io::Result<()>, _); 3] = [
             (&|| files::write_atomically(&file, "1"), Some("1")),
             (&|| std::fs::write(&file, "2"), Some("2")),

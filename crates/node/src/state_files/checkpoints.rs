@@ -237,6 +237,7 @@ fn write_changes(
             revisions.iter().map(|(witness, revision)| format!("{witness} {revision}")).collect();
         files::write_durably(&path, &lines.join("\n"))?;
     }
+
     if desired.checkpoint != on_disk.checkpoint {
         files::write_durably(
             &directory.join(CHECKPOINT_FILE),

@@ -65,6 +65,7 @@ impl StateFiles {
         let is_writing = self.writer.is_writing();
         self.refresh();
         let runtime = &mut core.runtime;
+
         // The health is read first, because its writer has written the reason before it.
         runtime.healthy = self.read_value("health").as_deref() == Some("0");
         runtime.serving = self.read_value("serving").as_deref() == Some("1");
@@ -75,6 +76,7 @@ impl StateFiles {
         runtime.yield_until = self.read_timer("yield").0;
         runtime.keep_serving_until = self.read_timer("serve-on").0;
         runtime.master_restarted_at = Some(self.read_timer("restarted").0).filter(|at| *at > 0);
+
         let until = self.read_timer("fault").0;
         runtime.fault = (until > 0).then(|| (until, parse_fault_reason(self.fault_kind())));
         let [count, at] = self
@@ -92,6 +94,7 @@ impl StateFiles {
                 self.writer.update_from_disk(on_disk);
             }
         }
+
         self.advance_checkpoint_write();
         let PersistedValues { votes, forced, newest, older, unsure, rolled_back } =
             &self.writer.desired;
@@ -166,6 +169,7 @@ impl StateFiles {
             (None, _) if before.fault.is_some() => self.remove("fault"),
             _ => {}
         }
+
         let save_timer = |name: &str, before: Millis, now: Millis, reason: &str| {
             if now != before {
                 self.update_value(
@@ -177,6 +181,7 @@ impl StateFiles {
                 );
             }
         };
+
         save_timer("restarting", before.restarting_until, runtime.restarting_until, restart_reason);
         save_timer("yield", before.yield_until, runtime.yield_until, "");
         save_timer(
@@ -191,6 +196,7 @@ impl StateFiles {
         if runtime.drbd_was_up != before.drbd_was_up {
             self.update_value("was-up", runtime.drbd_was_up.then_some(""));
         }
+
         self.update_value(
             "data",
             DATA_STATE_NAMES
@@ -202,6 +208,7 @@ impl StateFiles {
             "lost",
             runtime.peer_lost_at.map(|at| format!("{} {}", at / 1000, at / 10)).as_deref(),
         );
+
         let quorum = runtime
             .last_quorum_check
             .map(|(at, quorate)| format!("{} {}", at / 1000, if quorate { "yes" } else { "no" }));

@@ -46,6 +46,7 @@ impl StateFiles {
             ["serve-on", "yield", "switchover"].into_iter().for_each(|name| self.remove(name));
             return Err(error);
         }
+
         self.runtime_before.yield_until = runtime.yield_until;
         Ok(())
     }

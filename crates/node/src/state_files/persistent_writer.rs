@@ -179,6 +179,7 @@ impl StateDirectories {
                 desired.rolled_back.map(|offset| offset.to_string()).as_deref(),
             );
         }
+
         let older = format!("{} has older data", self.peer);
         let newer = self.outdated_marker_text();
         let markers = [
@@ -192,6 +193,7 @@ impl StateDirectories {
         {
             self.write_with_fallback(name, is_set.then_some(text));
         }
+
         if desired.forced != on_disk.forced || self.has_volatile_copy("forced") {
             self.write_with_fallback("forced", desired.forced.as_deref());
         }

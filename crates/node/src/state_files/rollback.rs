@@ -53,6 +53,7 @@ impl StateFiles {
         let [confirmed, was_primary, system, ref position @ ..] = numbers[..] else {
             return RollbackCheck::default();
         };
+
         RollbackCheck {
             trusted_position: <[u64; 2]>::try_from(position)
                 .ok()

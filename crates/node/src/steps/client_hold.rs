@@ -53,6 +53,7 @@ impl ClientHold {
             context.log(&format!("clients are not held back during this start: {output}"));
             return None;
         }
+
         let (sender, receiver) = channel();
         let renew_until_dropped = move || {
             while receiver.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
@@ -109,6 +110,7 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         timeout,
     )?;
     master.set_read_timeout(Some(timeout))?;
+
     let (probe_failures, failed_probes) = channel();
     for server in
         MasterClient::query_chunkservers(&mut master)?.iter().filter(|server| !server.connected)
@@ -121,6 +123,7 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
             }
         });
     }
+
     let mut unreachable = Vec::new();
     let mut best_progress = (0, 0);
     let mut stalled_for = UptimeStopwatch::start();
@@ -130,6 +133,7 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         let servers = MasterClient::query_chunkservers(&mut master)?;
         let connected = servers.iter().filter(|server| server.connected).count();
         let summary = format!("{connected} of {} chunkservers", servers.len());
+
         // Only a new maximum is progress, so that a chunkserver that keeps reconnecting cannot
         // prolong the hold.
         let copies = MasterClient::query_info(&mut master)?.chunk_copies;
@@ -138,6 +142,7 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
             best_progress = progress;
             stalled_for = UptimeStopwatch::start();
         }
+
         // The list is queried again, because mfsmaster also reports no registration when the
         // chunkserver has disconnected meanwhile.
         if are_all_connected(&servers, &unreachable)
@@ -149,12 +154,14 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         {
             return Ok(format!("{summary} have registered"));
         }
+
         if stalled_for.has_elapsed(STALL_TIMEOUT_SECONDS) {
             return Ok(format!(
                 "{summary} are connected, and registration has not advanced for \
                  {STALL_TIMEOUT_SECONDS} s"
             ));
         }
+
         if waited.has_elapsed(MAX_REGISTRATION_WAIT_SECONDS) {
             return Ok(format!(
                 "{summary} are connected, and registration continues after \

@@ -54,6 +54,7 @@ pub fn supervise_demotion_step<E: From<String> + Send + 'static>(
     if let Err(unstarted) = try_spawn_thread(move || drop(sender.send(step()))) {
         unstarted();
     }
+
     // Counting waits, instead of reading a clock, leaves out the time in which the whole machine
     // was suspended.
     let limit = settings.stop_timeout + KILL_MARGIN_SECS;
@@ -74,6 +75,7 @@ pub fn supervise_demotion_step<E: From<String> + Send + 'static>(
             0
         };
     }
+
     deadline.expired.store(true, Ordering::Relaxed);
     Err(format!("the demotion made no progress for {limit} s").into())
 }

@@ -28,6 +28,7 @@ pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCo
     let argument = args.get(1);
     let mut context = StepContext::new(Arc::new(settings.clone()), None);
     context.manual = true;
+
     let result = match name {
         "promote" => run_exclusively(context, promote_manually),
         "demote" => run_exclusively(context, demote_manually),
@@ -80,6 +81,7 @@ fn run_exclusively(
         clean_up_manual_step(&signal_context);
         wake_agent(&signal_context.settings);
     });
+
     let _ = File::create(context.settings.run_dir.join("busy"));
     let result = work(context);
     clean_up_manual_step(&cleanup_context);

@@ -36,6 +36,7 @@ pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Resu
         invite(MasterPeers::All);
         return Ok(());
     };
+
     invite(MasterPeers::AllButClients);
     let mut outcome = client_hold::wait_for_chunkservers(context);
     // A warm process that fails after it has opened its port is replaced by a cold start, which
@@ -44,6 +45,7 @@ pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Resu
         start_with_huge_pages(context)?;
         outcome = client_hold::wait_for_chunkservers(context);
     }
+
     hold.admit(context, &outcome);
     // The core ignores an exit during this step. If the step succeeded, an mfsmaster that dies of
     // its chunkservers' reports, as for lack of memory, would be restarted here for ever instead of
@@ -54,6 +56,7 @@ pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Resu
             context.settings.master_unit
         ));
     }
+
     invite(MasterPeers::Clients);
     Ok(())
 }
@@ -113,6 +116,7 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
             }
         }
     }
+
     let refusal_record = context.settings.agent_directory().join(REFUSED_CHANGES_FILE);
     subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || {
         files::remove_if_exists(&refusal_record)
@@ -147,6 +151,7 @@ fn start_master_unit(context: &StepContext) -> Result<(), String> {
     if context.is_cancelled() {
         return Err(CANCELLED_MESSAGE.to_owned());
     }
+
     // Checking gigabytes of changes takes many minutes, so it is waited for like the loading.
     let is_checking = || master_unit::query_active_state(context).as_deref() == Some("activating");
     let start = || {
@@ -154,6 +159,7 @@ fn start_master_unit(context: &StepContext) -> Result<(), String> {
             if context.is_cancelled() || is_checking() { Ok(()) } else { Err(output) }
         })
     };
+
     // A unit that has failed may need `reset-failed`. Trying the start first is cheaper than
     // querying the unit's state.
     let reset_failed_state = || {
@@ -198,6 +204,7 @@ fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
         if !second_timer.restart_if_elapsed(1) {
             continue;
         }
+
         context.extend_restart_pause(60);
         let is_running = machine.find_master_pid().is_some();
         if !is_running
@@ -206,6 +213,7 @@ fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
         {
             return Ok(false);
         }
+
         let activity = activity.get_or_insert_with(|| {
             ActivityMonitor::start(
                 &context.settings,
@@ -216,6 +224,7 @@ fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
                 }),
             )
         });
+
         if activity_timer.restart_if_elapsed(5) && !activity.was_active_within(idle_timeout) {
             return Err(format!(
                 "mfsmaster hangs while loading the metadata: no activity for {idle_timeout} s"
@@ -235,6 +244,7 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
     let unit = &context.settings.master_unit;
     let mut journalctl = Command::new("journalctl");
     journalctl.args(["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
+
     let journal =
         match subprocess::run_cancellable(Duration::from_secs(10), &mut journalctl, || false) {
             Ok(output) => output,
@@ -250,6 +260,7 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
         .unwrap_or_default();
     let reason = if reason.is_empty() { format!("see journalctl -u {unit}") } else { reason };
     let reason = format!("mfsmaster stopped while loading the metadata: {reason}");
+
     if !can_retry {
         return Err(reason);
     }

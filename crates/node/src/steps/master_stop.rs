@@ -36,6 +36,7 @@ pub fn stop_master(context: &StepContext) -> Result<(), String> {
             space::release_reserve_before_write(&settings)
         });
     }
+
     if master_unit::is_running(context) {
         extend_stopping_timer(context);
         // mfsmaster would try to save for ever.
@@ -46,6 +47,7 @@ pub fn stop_master(context: &StepContext) -> Result<(), String> {
             ));
             let _ = master_unit::kill_unit_processes(context);
         }
+
         let save_skipper = skip_save::start_save_skipper(context);
         let stopped = run_stop_command(
             context,
@@ -63,6 +65,7 @@ pub fn stop_master(context: &StepContext) -> Result<(), String> {
         }
         context.remove_marker("stopping");
     }
+
     // An mfsmaster that survives this has other metadata, and is no reason to keep the volume.
     let _ = stop_master_outside_unit(context);
     context.log_demotion("mfsmaster stopped");
@@ -96,6 +99,7 @@ fn run_stop_command(
         && pid.is_some_and(|pid| {
             terminate_and_wait(context, pid, &mut monitor, extend_stopping_timer)
         });
+
     match monitor.failure {
         Some(failure) => Err(failure.to_string()),
         None if signalled_directly => Ok(()),
@@ -157,6 +161,7 @@ pub fn stop_master_outside_unit(context: &StepContext) -> Result<(), String> {
         return Ok(());
     }
     context.log("mfsmaster was started by hand: stopping it");
+
     let master = &context.settings.master_bin;
     let cfg = context.settings.master_cfg.to_string_lossy();
     let stopped = run_stop_command(
@@ -229,6 +234,7 @@ pub fn record_saved_metadata_state(context: &StepContext) {
     {
         return;
     }
+
     let context = context.clone();
     subprocess::run_in_thread_with_timeout(Duration::from_secs(60), move || {
         let settings = &context.settings;

@@ -26,6 +26,7 @@ pub fn repair_file_system(context: &StepContext) -> Result<(), String> {
         let options: &[&str] = if replay_log(context)? { &[] } else { &["-L"] };
         result = run_xfs_repair(context, options)?;
     }
+
     require_success("xfs_repair failed", result)?;
     require_success(
         "the file system is still corrupt after xfs_repair",
@@ -34,6 +35,7 @@ pub fn repair_file_system(context: &StepContext) -> Result<(), String> {
     volume::mount_volume(context)?;
     corruption::clear_volume_record(&context.settings)?;
     corruption::clear_local_record(&context.settings)?;
+
     let message = "the file system on the metadata volume was repaired, and xfs_repair finds no \
                    more damage";
     context.log(message);

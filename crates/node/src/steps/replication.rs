@@ -71,15 +71,18 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
                 *before = received;
                 peer_timeout = stopwatch.elapsed_ms() + 10_000;
             }
+
             stopwatch.sleep_before_next_poll();
             continue;
         }
+
         if !drbd_state.is_connected()
             && drbd_state.peer_disk() == DrbdDiskState::Outdated
             && is_claim_refused_by_witnesses(context)
         {
             return Err(format!("the witnesses name {}, which may serve already", settings.peer));
         }
+
         match try_promote_drbd(context) {
             Ok(()) => break,
             Err(error) if stopwatch.has_elapsed(settings.promote_timeout) => {
@@ -88,6 +91,7 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
             Err(_) => sleep_before_retry(),
         }
     }
+
     context.log_promotion("primary");
     Ok(())
 }
@@ -110,6 +114,7 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
     {
         return false;
     }
+
     let tokens = Arc::new(TokenRegistry::default());
     let (sender, replies) = channel();
     let token_text = tokens.text_for(MANUAL_CLAIM_TOKEN);
@@ -123,6 +128,7 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
             let _ = sender.send((bit, request_vote(&context, witness, &tokens)));
         });
     }
+
     drop(sender);
     let mut granted = 0;
     let mut refused = 0;
@@ -132,6 +138,7 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
             WitnessReply::Answered { .. } => refused |= bit,
             WitnessReply::Silent | WitnessReply::Abstained { .. } => {}
         }
+
         let tally = witness_set.tally(granted, refused, false);
         if tally.refused {
             return true;
@@ -203,6 +210,7 @@ fn adjust_resource(context: &StepContext) -> Result<(), String> {
         Command::new("drbdadm").args(["adjust", &context.settings.resource]),
         || !stopwatch.has_elapsed(60),
     );
+
     // The exit statuses are those that a shell would report.
     let (status, output) = match outcome {
         Ok(outcome) => {
@@ -214,6 +222,7 @@ fn adjust_resource(context: &StepContext) -> Result<(), String> {
         "drbdadm adjust: exit {status}: {}",
         redact_shared_secret(&output).replace('\n', " ")
     );
+
     if status != 0 {
         return Err(message);
     }

@@ -38,6 +38,7 @@ pub fn keep_disk(context: &StepContext) -> Result<(), String> {
             // connect.
             context.run_drbdadm(COMMAND_TIMEOUT_SECS, "new-peer")?;
         }
+
         context.run_drbdadm(COMMAND_TIMEOUT_SECS, "attach")?;
         run_drbdadm_with(
             context,
@@ -46,6 +47,7 @@ pub fn keep_disk(context: &StepContext) -> Result<(), String> {
         )?;
         context.run_drbdadm(COMMAND_TIMEOUT_SECS, "secondary")
     };
+
     // The resource is taken down after a failure too.
     declare_up_to_date().and(context.run_drbdadm(COMMAND_TIMEOUT_SECS, "down"))
 }

@@ -69,6 +69,7 @@ pub fn start_save_skipper(context: &StepContext) -> Option<SaveSkipper> {
     {
         return None;
     }
+
     let check_context = context.clone();
     let context = context.clone();
     let replay_base = subprocess::run_in_thread_with_timeout(REPLAY_CHECK_TIMEOUT, move || {
@@ -100,12 +101,14 @@ fn find_replay_base(context: &StepContext) -> Option<ReplayBase> {
     {
         return None;
     }
+
     let pid = master_unit::find_master_pid(context)?;
     let version_output = release::query_version_output(
         &settings.proc.join(pid.to_string()).join("exe").to_string_lossy(),
     );
     parse_package_version(&release::parse_release(&version_output)?)
         .filter(|release| *release >= FIRST_FLUSHING_RELEASE)?;
+
     let mut stream =
         TcpStream::connect_timeout(&context.master_address()?, MASTER_QUERY_TIMEOUT).ok()?;
     stream.set_read_timeout(Some(MASTER_QUERY_TIMEOUT)).ok()?;
@@ -118,9 +121,11 @@ fn find_replay_base(context: &StepContext) -> Option<ReplayBase> {
     let changes = changes::read_change_sequence(data, best.version)
         .ok()
         .filter(|changes| changes.next_id >= info.metadata_version)?;
+
     // The stop and the next start each scan the changes as this function just did, and mfsmaster
     // replays a million per second.
     let replay_ms = 2 * stopwatch.elapsed_ms() + (changes.next_id - best.version) / 1000 + 500;
+
     // If mfsmaster has not saved since its start, 64 MiB per second are assumed.
     let save_ms = Some(u64::from(info.last_save_duration_ms))
         .filter(|duration| *duration > 0)
@@ -158,6 +163,7 @@ fn kill_master_when_save_begins(
              are stored"
         ));
     }
+
     // A complete save has been renamed, so the partial file shows that the kill came in time.
     if is_enabled()
         && blocking_processes::send_signal(replay_base.master_pid, Signal::KILL)

@@ -160,11 +160,13 @@ impl<'a> StopMonitor<'a> {
         if volume::is_shut_down(context) {
             return Some(StopFailure::FileSystemShutDown);
         }
+
         let activity =
             self.activity.get_or_insert_with(|| ActivityMonitor::start(&context.settings, None));
         let now = uptime_ms();
         let worked_at = activity.sample_last_activity(now, seconds);
         let worked = std::mem::replace(&mut self.worked_at, worked_at) != worked_at;
+
         // MooseFS 3.0 sleeps in the same loop while its hourly save is still running in a child
         // process.
         let master =
@@ -176,6 +178,7 @@ impl<'a> StopMonitor<'a> {
         );
         let was_paused =
             matches!(std::mem::replace(&mut self.phase, phase), SavePhase::Paused { .. });
+
         // The retries have their own limit below, and their end must be a kill between two
         // attempts, not a reboot.
         if worked || phase != SavePhase::NotRetrying {

@@ -150,6 +150,7 @@ fn add_vips(context: &StepContext) -> Result<(), String> {
     let try_add = |address: &str| {
         run_with_timeout(5, "ip", &["addr", "add", address, "dev", &interface]).is_ok()
     };
+
     // `ip` refuses an address that is already there.
     if !try_add(&format!("{}/{}", settings.vip, settings.vip_prefix))
         && !context.has_address(&settings.vip)
@@ -159,6 +160,7 @@ fn add_vips(context: &StepContext) -> Result<(), String> {
     if let Some(next) = &settings.next_vip {
         try_add(next);
     }
+
     record_configured_vips(context);
     context.log_promotion(&format!("{} on {interface}", settings.vip));
     Ok(())
@@ -188,6 +190,7 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
         else {
             return;
         };
+
         let mut old_connections =
             subprocess::run_in_thread_with_timeout(Duration::from_secs(1), move || {
                 connections::read_recorded_connections(&settings)
@@ -197,6 +200,7 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
         old_connections.retain(|(local, _)| {
             peers == MasterPeers::All || is_client(local) == (peers == MasterPeers::Clients)
         });
+
         let announced =
             if peers == MasterPeers::Clients { Vec::new() } else { configured_vips(&context) };
         for round in 0..repetitions {
@@ -213,6 +217,7 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
             connections::reset_connections(&old_connections);
         }
     };
+
     if manual {
         send_announcements(1)
     } else {
@@ -229,6 +234,7 @@ pub fn remove_vips(context: &StepContext) {
     if is_standalone_step && !context.has_address(vip) {
         return;
     }
+
     let is_isolated_primary = is_standalone_step && context.is_mounted();
     if is_standalone_step && !is_isolated_primary {
         context.log(&format!("the address {vip} is on this standby: removing it"));
@@ -236,6 +242,7 @@ pub fn remove_vips(context: &StepContext) {
     if !is_isolated_primary {
         remove_former_vips(context);
     }
+
     // The next virtual IP is removed too, because the peer may add it as well.
     let current = configured_vips(context);
     let assignments = find_address_assignments(
@@ -246,6 +253,7 @@ pub fn remove_vips(context: &StepContext) {
         .iter()
         .filter_map(|assignment| remove_address(context, assignment).err())
         .collect();
+
     match errors.first() {
         Some(output) => context.log_demotion(&format!("{vip} could not be removed: {output}")),
         None if assignments.is_empty() => {}
@@ -265,6 +273,7 @@ fn remove_former_vips(context: &StepContext) {
     if recorded.is_empty() {
         return;
     }
+
     let former: Vec<&str> = recorded
         .iter()
         .map(|entry| strip_prefix_length(entry))

@@ -130,6 +130,7 @@ pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
                 unmounted.err().unwrap_or_default()
             ));
         }
+
         // If the unmount succeeded, another mount was below it.
         if unmounted.is_err() {
             blocking_processes::kill_mount_users(context, Path::new(mount_point));
@@ -147,11 +148,13 @@ pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
     if context.is_mounted() {
         flush_saved_metadata(context);
     }
+
     release_mount_point(context)?;
     if was_shut_down {
         record_progress();
         record_corruption_on_volume(context)?;
     }
+
     context.log_demotion(&format!("{} unmounted", context.settings.mount_point));
     // Somebody may have mounted or bound the volume at another place, too: each of these mounts
     // holds the device.
@@ -223,6 +226,7 @@ fn flush_saved_metadata(context: &StepContext) {
         }
         drop(done_sender);
     });
+
     let mut last = None;
     let mut idle_timer = UptimeStopwatch::start();
     while done.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {

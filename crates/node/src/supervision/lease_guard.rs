@@ -54,11 +54,13 @@ fn revoke_health(settings: &Arc<HaSettings>, files: &StateFiles, lease: HealthLe
     if !was_healthy && files.read_value("why").as_deref() == Some(LEASE_EXPIRED_MESSAGE) {
         return;
     }
+
     // A system disk that hangs is no evidence of another version.
     let settings = Arc::clone(settings);
     if INSTALLATION_READER.run(move || lease.is_of_installed_version(&settings)) == Some(false) {
         return;
     }
+
     files.write_value("why", LEASE_EXPIRED_MESSAGE);
     files.write_value("health", "1");
     files.write_value("serving", "0");

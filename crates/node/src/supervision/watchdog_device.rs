@@ -60,6 +60,7 @@ impl WatchdogDevice {
             file: None,
             short_timeout: None,
         }));
+
         Self {
             handles_signals: is_in_use && disarm_on_termination(Arc::clone(&state)).is_ok(),
             state,

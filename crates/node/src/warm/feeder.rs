@@ -113,6 +113,7 @@ pub fn run_warm_standby(settings: &HaSettings, settings_path: &Path) {
         refused_change: None,
         refused_run: None,
     };
+
     // A feeder that was killed may have left its download.
     let _ = fs::remove_dir_all(settings.var_dir.join("warm"));
     loop {
@@ -125,6 +126,7 @@ pub fn run_warm_standby(settings: &HaSettings, settings_path: &Path) {
             AttemptEnd::Cold(reason) => reason,
             AttemptEnd::Process(error) => feeder.diagnose(&error),
         };
+
         let backoff = if feeder.recent_downloads > downloads_before {
             2_u64.saturating_pow(feeder.recent_downloads)
         } else {
@@ -158,6 +160,7 @@ impl Feeder<'_> {
         if settings.warm_standby == WarmStandbyMode::No {
             return Err(ColdReason::new(Disabled, "ha.warm_standby is no"));
         }
+
         requirements::check_is_standby(settings)?;
         let master = master_link::query_master_info(settings)
             .map_err(|_| ColdReason::new(WaitingForMaster, "the active master does not answer"))?;
@@ -310,6 +313,7 @@ impl Feeder<'_> {
                 },
             )?;
         }
+
         self.reporter.status.next_change = Some(warm.history.next_id());
         while !warm.process.poll_applied()? {
             link.keepalive.send_if_due();
@@ -330,6 +334,7 @@ impl Feeder<'_> {
         let listener = UnixListener::bind(&socket_path)?;
         fs::set_permissions(&socket_path, PermissionsExt::from_mode(0o600))?;
         listener.set_nonblocking(true)?;
+
         let started = Instant::now();
         let mut source = ChangeSource::Connected(link);
         loop {
@@ -342,6 +347,7 @@ impl Feeder<'_> {
                     warm.feed(&text);
                 }
             }
+
             source.keep_alive();
             warm.process.send_some()?;
             self.reporter.status.next_change = Some(warm.history.next_id());
@@ -361,6 +367,7 @@ impl Feeder<'_> {
                     );
                 }
             }
+
             match warm.history.changes.is_verifiable() {
                 true => self.reporter.report(Warm, "the metadata are in memory"),
                 false => self.reporter.report(
@@ -368,6 +375,7 @@ impl Feeder<'_> {
                     "the master has made no recent change that could be compared with the volume",
                 ),
             }
+
             if warm.process.backlog() == 0 {
                 source.wait_for_input(&listener);
             }
@@ -401,12 +409,14 @@ impl Feeder<'_> {
         else {
             return ColdReason::failed(error);
         };
+
         log_message(&format!("warm standby: {error}"));
         let change = output
             .lines()
             .find_map(corrections::parse_refused_change_id)
             .unwrap_or(next_change.saturating_sub(1));
         self.refused_run = MasterRunWatch::connect(self.settings).ok();
+
         let reason = describe_refused_change(change);
         let consequence = "Until then, a failover has to load the metadata and correct the \
                            changelog first. See journalctl -u mfs-warm";

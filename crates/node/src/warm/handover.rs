@@ -143,6 +143,7 @@ fn check_same_account(settings: &HaSettings, pid: u32) -> HandoverResult<()> {
             .parse()
             .ok()
     };
+
     if (id_of("Uid:"), id_of("Gid:")) != (Some(user), Some(group)) {
         return Err(
             format!("mfsmaster's account has changed to {user}:{group} since the load").into()
@@ -164,6 +165,7 @@ fn check_same_file_system(settings: &HaSettings, warm: &WarmMaster) -> HandoverR
     if volume_id != warm.file_system_id {
         return Err("the volume has another file system".into());
     }
+
     // A correction that preceded the download was made at a lower version, and the warm process has
     // the corrected changes.
     let corrected_at =
@@ -192,6 +194,7 @@ fn apply_changes_from_volume(
             break;
         }
     }
+
     for path in needed.iter().rev() {
         for_each_change_from(
             &mut File::open(path)?,
@@ -226,10 +229,12 @@ fn grant_session_grace(
     if endangered.is_empty() {
         return Ok(());
     }
+
     let mut new: Vec<(u64, String)> = endangered
         .iter()
         .map(|session| (earliest, format!("SESDISCONNECTED({session})")))
         .collect();
+
     // A restore compares histories by the time of their last change, so that time must stay.
     new.push((warm.history.last_time(), corrections::NO_OP_CHANGE.to_owned()));
     let mut sequence =
@@ -247,6 +252,7 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
         .lines()
         .find_map(|line| line.strip_prefix("0::/"))
         .ok_or("mfsmaster's unit has no cgroup of version 2")?;
+
     // mfsmaster applies this setting only at its start, when the warm process had it turned off.
     let is_oom_exempt = config::read_config_value(&settings.master_cfg, "DISABLE_OOM_KILLER")
         .is_none_or(|value| value == "1");
@@ -259,6 +265,7 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
             .is_ok_and(|text| text.contains(&format!("\nPPid:\t{pid}\n")))
     };
     let children = machine::list_pids("/proc".as_ref()).into_iter().filter(is_child);
+
     for member in children.chain([pid]) {
         fs::write(
             settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs"),
@@ -271,6 +278,7 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
         }
         let _ = setpriority_process(Pid::from_raw(member.cast_signed()), nice);
     }
+
     // mfsmaster reloads its configuration as its own user.
     let mode = fs::metadata(&settings.run_dir)?.permissions().mode();
     fs::set_permissions(&settings.run_dir, PermissionsExt::from_mode(mode | 0o111))?;

@@ -56,6 +56,7 @@ impl AppliedHistory {
         let line =
             line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id()))?;
         self.changes.append(line.id, text.to_vec()).map_err(|gap| gap.to_string())?;
+
         let number = |digits: &[u8]| std::str::from_utf8(digits).ok()?.parse::<u32>().ok();
         match line.operation {
             "SESADD" => self.sessions.extend(
@@ -72,6 +73,7 @@ impl AppliedHistory {
             }
             _ => {}
         }
+
         self.last_time = line.time;
         Ok(())
     }
@@ -115,6 +117,7 @@ pub fn for_each_change_from<E: From<io::Error>>(
     {
         tail *= 2;
     }
+
     let mut lines = read_tail(changelog, size, tail.min(size))?;
     while let Some(extent) = lines.read_line()? {
         if let Some(line) = ChangelogLine::parse(&lines.line)
@@ -188,6 +191,7 @@ mod tests {
                 .unwrap_err()
                 .contains("change 920 is missing")
         );
+
         for differing in [644, 800, 899] {
             let volume = (1..950)
                 .map(|id| if id == differing { format!("{id}: 1|ACCESS(1)") } else { change(id) });

@@ -248,6 +248,7 @@ impl WarmProcess {
             return Err(ProcessError::Killed);
         }
         let status = self.wait(WaitOptions::NOHANG | WaitOptions::UNTRACED);
+
         // The process would block if nobody read its output.
         let _ = self.output_pipe.read_to_end(&mut self.output);
         self.output.drain(..self.output.len().saturating_sub(MAX_KEPT_OUTPUT));
@@ -255,6 +256,7 @@ impl WarmProcess {
         if status.stopped() {
             return Err(ProcessError::Frozen);
         }
+
         self.ownership = Ownership::Reaped;
         if status.terminating_signal() == Some(Signal::KILL.as_raw()) {
             return Err(ProcessError::Killed);

@@ -42,6 +42,7 @@ pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
     else {
         return Ok(false);
     };
+
     let volume_before = list_data_files(settings);
     match take_over(settings, pid) {
         Ok((_lock, signals)) => {
@@ -77,6 +78,7 @@ fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)
         rustix::net::sockopt::socket_peercred(&feeder)?.pid.as_raw_nonzero().get().cast_unsigned();
     writeln!(feeder, "{target_version}")?;
     feeder.set_nonblocking(true)?;
+
     let mut reply = Vec::new();
     let has_replied = || {
         !feeder
@@ -90,16 +92,19 @@ fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)
         wait_for_exit(feeder_pid);
         return Err(format!("the feeder does not answer: {reason}").into());
     }
+
     let version = match HandoverReply::parse(&String::from_utf8_lossy(&reply)) {
         HandoverReply::Released(version) => version,
         HandoverReply::Refused(reason) => return Err(reason.into()),
     };
     wait_while_active(&[pid], || machine::is_port_listening(&settings.proc, settings.master_port))
         .map_err(|reason| format!("it does not listen: {reason}"))?;
+
     let served = query_served_version(settings, pid)?;
     if served < version {
         return Err(format!("it serves version {served} instead of {version}").into());
     }
+
     systemd.send(&format!("MAINPID={pid}"))?;
     let signals = Signals::new([SIGHUP, SIGINT, SIGTERM, SIGUSR1])?;
     // It still has the settings for its wait.
@@ -182,6 +187,7 @@ fn forward_signals_until_exit(pid: u32, mut signals: Signals) {
             .filter_map(Signal::from_named_raw)
             .for_each(|signal| send_signal(pid, signal));
     });
+
     // systemd ends this process together with mfsmaster, so the interval delays nothing.
     while is_running(pid) {
         thread::sleep(Duration::from_secs(1));

@@ -57,6 +57,7 @@ pub fn check_supported(settings: &HaSettings, master: &MasterInfo) -> Result<(),
     if !settings.sys.join("fs/cgroup/cgroup.controllers").exists() {
         return unsupported("this system does not use cgroups version 2".to_owned());
     }
+
     // In the other modes a change may reach the standby before the volume, or a background writer
     // stays in the staging directory.
     if config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE").as_deref()
@@ -64,6 +65,7 @@ pub fn check_supported(settings: &HaSettings, master: &MasterInfo) -> Result<(),
     {
         return unsupported("CHANGELOG_SAVE_MODE is not 2".to_owned());
     }
+
     let installed = release::parse_release(&release::query_version_output(&settings.master_bin))
         .unwrap_or_default();
     if installed != master.version.to_string() {
@@ -72,6 +74,7 @@ pub fn check_supported(settings: &HaSettings, master: &MasterInfo) -> Result<(),
             master.version
         ));
     }
+
     // A promoted mfsmaster 3.0 has no grace period for its chunkservers, so its clients must be
     // held back.
     if let Err(output) = subprocess::run_with_timeout(
@@ -138,6 +141,7 @@ pub fn check_memory(settings: &HaSettings, bytes: u64) -> Result<(), ColdReason>
                 << 10,
         )
     };
+
     let (Some(total), Some(available)) = (bytes_of("MemTotal:"), bytes_of("MemAvailable:")) else {
         return Err(ColdReason::new(LacksResources, "the available memory is unknown"));
     };
@@ -192,6 +196,7 @@ impl InputFingerprint {
             beside_config("EXPORTS_FILENAME", "mfsexports.cfg"),
             beside_config("TOPOLOGY_FILENAME", "mfstopology.cfg"),
         ];
+
         Self(
             paths
                 .iter()

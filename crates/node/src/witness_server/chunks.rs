@@ -87,10 +87,12 @@ fn list_chunk_directories(settings: &WitnessConfig) -> Result<Vec<Vec<PathBuf>>,
     let (Ok(lines), Ok(values)) = (read(&list), read(&cfg)) else {
         return Err(format!("cannot read {list_name} or {cfg_name}"));
     };
+
     let mut named = values.lines().filter_map(|line| line.trim().strip_prefix("HDD_CONF_FILENAME"));
     if named.any(|rest| rest.trim_start().strip_prefix('=').map(str::trim) != Some(&list_name)) {
         return Err(format!("{cfg_name} names another list of disks than {list_name}"));
     }
+
     let disks = lines
         .lines()
         .map(str::trim)
@@ -107,6 +109,7 @@ fn chunk_directories_of_disk(line: &str) -> Result<Vec<PathBuf>, String> {
     let mut fields = line.split_whitespace();
     let marked = fields.next().unwrap_or_default();
     let disk = marked.trim_start_matches(['*', '<', '>', '~']);
+
     // A disk that is marked for removal gets neither new chunks nor directories.
     let is_marked_for_removal = marked.strip_suffix(disk).is_some_and(|marks| marks.contains('*'));
     // A path must not contain a space, so what follows it is either a limit or something unknown.
@@ -120,6 +123,7 @@ fn chunk_directories_of_disk(line: &str) -> Result<Vec<PathBuf>, String> {
         }
         entries => entries.unwrap_or_default(),
     };
+
     let directories: Vec<PathBuf> = entries
         .iter()
         .filter(|entry| is_uppercase_hex(&entry.file_name().to_string_lossy(), 2))

@@ -37,6 +37,7 @@ pub(super) fn answer_vote_request(
     if !dir.is_dir() {
         files::create_private_directory(&dir).map_err(|_| EXIT_FAILED)?;
     }
+
     let file = dir.join(resource);
     // The record is replaced atomically, so only writers need the lock. A `get` seldom writes, and
     // is then decided again under the lock.
@@ -47,6 +48,7 @@ pub(super) fn answer_vote_request(
             return Ok(WitnessResponse { log_entry: None, ..response });
         }
     }
+
     let _lock = lock_file(&dir.join(format!("{resource}.lock")))?;
     let (response, new_record) = decide_request(settings, request, &file, known_report)?;
     new_record
@@ -87,6 +89,7 @@ fn decide_request(
         }
         _ => (own_request(WitnessVerb::Get), false),
     };
+
     let decision = decide_vote(stored, known_report, vote_request, is_newer_token);
     let record = decision.record;
     let file = file.display();
@@ -101,6 +104,7 @@ fn decide_request(
         WitnessVerdict::Granted if !is_applicable => WitnessVerdict::Refused,
         verdict => verdict,
     };
+
     let [(old_holder, _), (holder, token)] =
         [before, record].map(|record| record.vote.unwrap_or((EMPTY_FIELD, EMPTY_FIELD)));
     let change = match () {
@@ -112,6 +116,7 @@ fn decide_request(
         () if before.abstains => Some(format!("this witness votes again, holder is {holder}")),
         () => Some(format!("holder was {old_holder}, now {holder}")),
     };
+
     let log_entry = change.map(|change| format!("{verb} by {node}: votes of {resource}: {change}"));
     let response = WitnessResponse {
         verdict,
@@ -142,6 +147,7 @@ fn parse_record(text: &str) -> Option<VoteRecord<'_>> {
         }
         Some(_) => return None,
     };
+
     Some(VoteRecord {
         vote: (holder != EMPTY_FIELD).then_some((holder, token)),
         revision,

@@ -27,6 +27,7 @@ fn test_command_tries_every_channel_at_once_and_reports_each_result() {
         account_settings(3, silent.port, "none"),
     ]
     .concat();
+
     let node = AlertSandbox::new(&format!("TO='ops@example.com gone@example.com'\n{accounts}"));
     node.add_settings(&format!(
         "A2_LOGIN=mfs A2_PASSWORD=wrong-password HOOK_SECRET=http://{}/T0/path-secret \
@@ -34,12 +35,14 @@ fn test_command_tries_every_channel_at_once_and_reports_each_result() {
         hook.address
     ));
     node.add_settings("CONNECT=8 DEADLINE=10");
+
     let begin = Instant::now();
     let text = node.alert_stdout(&["test"]);
     let elapsed = begin.elapsed().as_secs_f64();
     for secret in ["wrong-password", "path-secret", "token-secret"] {
         assert!(!text.contains(secret), "{secret}: {text}");
     }
+
     let rows = parse_delivery_test(text.as_bytes());
     let sum_of_durations: f64 = rows.iter().map(|r| r.seconds).sum();
     assert!(elapsed < sum_of_durations, "all at once: {elapsed} s for {sum_of_durations} s");
@@ -56,6 +59,7 @@ fn test_command_tries_every_channel_at_once_and_reports_each_result() {
         row("mail", "gone@example.com", false),
         row("webhook", "", false),
     ];
+
     assert_eq!(actual, expected);
     assert!(rows[1].message.contains("250 2.0.0 queued as 4711"), "{:?}", rows[1]);
     assert!(rows[2].message.contains("550 5.1.1 no such user"), "{:?}", rows[2]);
@@ -140,6 +144,7 @@ fn queue_command_lists_pending_alerts_with_the_last_error() {
     ));
     assert_eq!(node.alert_stdout(&["queue"]), "nothing is waiting\n");
     assert!(node.run_alert(&["send", "warning", "by-hand", "look", "here"]).status.success());
+
     let worker = node.spawn_worker();
     node.wait_until("it fails", |n| n.read("log").contains("421 4.3.2 closed"));
     let text = node.alert_stdout(&["queue"]);
@@ -149,6 +154,7 @@ fn queue_command_lists_pending_alerts_with_the_last_error() {
             && text.contains("421 4.3.2"),
         "{text}"
     );
+
     drop(worker);
     for wrong in
         [&["send"][..], &["send", "loud", "x", "y"], &["send", "notice", "x"], &["frobnicate"], &[]]
@@ -194,6 +200,7 @@ fn queue_files_keep_the_format_of_other_versions() {
     ] {
         std::fs::write(node.path(file), text).unwrap();
     }
+
     let out = node.alert_command(&["queue"]).env("TZ", "CET-1").output().unwrap();
     let expected = "2 alerts were dropped since the boot: too many were waiting\n\
                     b@example.com: 1 since 2023-11-14 23:13:20 CET, 3 failures: 550 gone\n";

@@ -69,6 +69,7 @@ fn killed_worker_loses_no_alert_and_repeats_only_those_in_flight() {
         .unwrap();
         worker.0.wait().unwrap();
     }
+
     node.drain_queue();
     let mails = server.mails();
     for round in 0..4 {
@@ -92,17 +93,20 @@ fn unsent_alerts_survive_a_reboot_and_the_self_fence_alert_follows_them() {
     });
     let node = sandbox_mailing_to(&server);
     node.raise_alert("critical", "fault", "before the reboot");
+
     let worker = node.spawn_worker();
     node.wait_until("it is on the disk", |n| {
         n.count_entries("var/queue") == 1 && n.read("log").contains("421")
     });
     drop(worker);
+
     // This alert is raised at the last moment, and saved during the shutdown.
     node.raise_alert("notice", "passive", "stepped down");
     assert!(node.run_alert(&["save"]).status.success());
     node.raise_self_fence_alert("fenced itself and reboots: cannot release the volume");
     fs::remove_dir_all(node.path("run")).unwrap();
     fs::create_dir_all(node.path("run/in")).unwrap();
+
     let good = MailServer::start(MailServerBehaviour::default());
     node.add_settings(&account_settings(1, good.port, "none"));
     node.drain_queue();
@@ -113,6 +117,7 @@ fn unsent_alerts_survive_a_reboot_and_the_self_fence_alert_follows_them() {
             && position("stepped down") < position("fenced itself")
     );
     assert_eq!(node.count_entries("var/queue") + node.count_entries("var/in"), 0);
+
     node.drain_queue();
     assert_eq!(good.mails().len(), 1, "not again");
 }
@@ -131,6 +136,7 @@ fn incomplete_and_malformed_inbox_files_are_discarded() {
         fs::write(node.path("run/in").join(name), text).unwrap();
         File::open(node.path("run/in").join(name)).unwrap().set_modified(old).unwrap();
     }
+
     fs::write(node.path("run/in/102.7.3"), format!("odd\nKIND/../x\n{}\n.\n", "y".repeat(9000)))
         .unwrap();
     node.drain_queue();
@@ -149,6 +155,7 @@ fn alert_that_arrives_while_the_worker_exits_is_sent() {
     let server = MailServer::start(MailServerBehaviour::default());
     let node = sandbox_mailing_to(&server);
     node.raise_alert("notice", "test", "first");
+
     // Logging is the last step of a delivery attempt, and the worker waits for the logger while its
     // queue is empty.
     let logger = r#"#!/bin/sh
@@ -162,6 +169,7 @@ printf '%s\n' notice test second . >DIR/run/in/1.2.3
         &logger.replace("DIR", &node.dir.path().display().to_string()),
     );
     node.drain_queue();
+
     let mails = server.mails();
     assert_eq!((mails.len(), node.count_entries("run/in")), (2, 0), "{}", node.read("log"));
     assert!(mails[1].text().contains("second"));
@@ -180,6 +188,7 @@ fn undeletable_disk_copies_cause_no_restart_loop_and_no_duplicates() {
         "1700000000\tnotice\ttest\tfrom before the boot\n",
     )
     .unwrap();
+
     let script = "mount --bind $D/var $D/var; mount -o remount,bind,ro $D/var
          sent() {
              n=0
@@ -192,6 +201,7 @@ fn undeletable_disk_copies_cause_no_restart_loop_and_no_duplicates() {
          sleep 2
          kill $!; wait $!; ended=$?
          timeout 4 $P alert work; echo $ended $?";
+
     let out = node.run_in_mount_namespace(script);
     assert_eq!(
         String::from_utf8_lossy(&out.stdout),
@@ -199,6 +209,7 @@ fn undeletable_disk_copies_cause_no_restart_loop_and_no_duplicates() {
         "it stays until it is ended: {}",
         node.read("log")
     );
+
     let mails = server.mails();
     assert_eq!(mails.len(), 2, "{}", node.read("log"));
     assert!(
@@ -208,6 +219,7 @@ fn undeletable_disk_copies_cause_no_restart_loop_and_no_duplicates() {
         mails[0].text()
     );
     assert!(mails[1].text().contains("one more"));
+
     // The disk is writable again.
     node.drain_queue();
     assert_eq!(node.count_entries("var/queue") + node.count_entries("var/in"), 0);
@@ -225,12 +237,14 @@ fn reboot_does_not_repeat_an_alert_on_a_channel_that_delivered_it() {
         webhook_settings(&failing_webhook)
     ));
     node.raise_alert("critical", "fault", "told before the reboot");
+
     let worker = node.spawn_worker();
     good.wait_for_mails(1, 30);
     node.wait_until("that is on the disk", |n| n.count_entries("var/done/ops@example.com") == 1);
     drop(worker);
     fs::remove_dir_all(node.path("run")).unwrap();
     fs::create_dir_all(node.path("run/in")).unwrap();
+
     let worker = node.spawn_worker();
     node.wait_until("the webhook is tried again", |n| {
         n.read("run/way/webhook/fails").trim().parse().unwrap_or(0) >= 2
@@ -257,6 +271,7 @@ fn stuck_disk_does_not_delay_later_alerts() {
             account_settings(1, server.port, "none"),
             webhook_settings(&failing_webhook)
         ));
+
         // Opening a FIFO for writing blocks until it has a reader.
         fs::create_dir_all(node.path(stuck).parent().unwrap()).unwrap();
         rustix::fs::mkfifoat(rustix::fs::CWD, node.path("pipe"), rustix::fs::Mode::RWXU).unwrap();
@@ -267,6 +282,7 @@ fn stuck_disk_does_not_delay_later_alerts() {
             .unwrap()
             .set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1_700_000_000))
             .unwrap();
+
         let begin = Instant::now();
         let worker = node.spawn_worker();
         server.wait_for_mails(2, 50);

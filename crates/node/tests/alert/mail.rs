@@ -23,6 +23,7 @@ fn a_plain_mail_has_all_its_headers() {
     ));
     node.raise_alert("warning", "active", "became the active master in 5.3 s: m2 cannot be seen");
     node.drain_queue();
+
     let mails = server.mails();
     assert_eq!(mails.len(), 2, "one for each receiver");
     let ehlo = server.received_commands().into_iter().find(|l| l.starts_with("EHLO")).unwrap();
@@ -30,6 +31,7 @@ fn a_plain_mail_has_all_its_headers() {
         !ehlo.contains('@') && !ehlo.ends_with(".mail"),
         "servers refuse a greeting that is no host's name: {ehlo}"
     );
+
     let mail = mails.iter().find(|m| m.to == ["ops@example.com"]).unwrap();
     assert!(mail.from.contains("<mfs@example.com>") && !mail.tls);
     assert_eq!(mail.header("From"), "MooseFS on m1 <mfs@example.com>");
@@ -43,12 +45,14 @@ fn a_plain_mail_has_all_its_headers() {
             && mail.header("Message-ID").ends_with("m1@example.com>")
     );
     assert_eq!(mail.header("Message-ID"), mails[0].header("Message-ID"), "the same message to all");
+
     jiff::fmt::rfc2822::parse(&mail.header("Date")).unwrap();
     assert_eq!(mail.header("Content-Transfer-Encoding"), "7bit");
     assert!(mail.text().contains("warning  m1: became the active master"), "{}", mail.text());
     for line in mail.data.split("\r\n") {
         assert!(!line.contains(['\r', '\n']) && line.len() < 998);
     }
+
     assert_eq!(node.count_entries("run/queue") + node.count_entries("var/queue"), 0);
     assert!(node.read("log").contains("ops@example.com: 1 sent"), "{}", node.read("log"));
 }
@@ -65,15 +69,18 @@ fn non_ascii_text_is_encoded_and_control_characters_are_replaced() {
         format!("größer \u{1b}[2J\r\nBcc: all@example.com\r\n\r\n.\n{long}"),
     );
     node.drain_queue();
+
     let mail = &server.mails()[0];
     assert!(mail.data.is_ascii() && !mail.data.contains("\r\nBcc:"), "{}", mail.data);
     assert!(mail.header("Subject").starts_with("=?UTF-8?B?"));
+
     // A Message-ID cannot be folded, and its length depends on that of process IDs.
     assert!(
         mail.data.lines().all(|l| l.len() <= if l.starts_with("Message-ID: ") { 120 } else { 78 }),
         "{}",
         mail.data
     );
+
     let words: Vec<Vec<u8>> = mail
         .header("Subject")
         .split(' ')
@@ -82,6 +89,7 @@ fn non_ascii_text_is_encoded_and_control_characters_are_replaced() {
         })
         .map(|w| openssl::base64::decode_block(&w).unwrap())
         .collect();
+
     // Each encoded word must hold whole UTF-8 characters.
     let subject: String = words.into_iter().map(|w| String::from_utf8(w).unwrap()).collect();
     assert!(
@@ -104,6 +112,7 @@ fn starttls_precedes_login_and_the_password_is_on_no_command_line() {
         accept_delay: Duration::from_secs(1),
         ..MailServerBehaviour::default()
     };
+
     let server = MailServer::start(manners);
     let node = AlertSandbox::new(&format!(
         "{OPS_RECIPIENT}{}A1_LOGIN=mfs A1_PASSWORD={}",
@@ -112,6 +121,7 @@ fn starttls_precedes_login_and_the_password_is_on_no_command_line() {
     ));
     trust_certificate(&node, &pem);
     node.raise_alert("notice", "passive", "stepped down");
+
     let worker = node.spawn_worker();
     let end = Instant::now() + Duration::from_secs(60);
     while server.mails().is_empty() {
@@ -125,6 +135,7 @@ fn starttls_precedes_login_and_the_password_is_on_no_command_line() {
         assert!(Instant::now() < end, "{}", node.read("log"));
         std::thread::sleep(Duration::from_millis(20));
     }
+
     drop(worker);
     let mail = &server.mails()[0];
     assert!(mail.tls && mail.login.as_deref() == Some("mfs"));
@@ -184,6 +195,7 @@ fn nothing_is_sent_without_starttls_or_to_an_unverified_server() {
         ));
         trust_certificate(&node, &TlsIdentity::new(&["127.0.0.1"]).pem());
         node.raise_alert("notice", "passive", "x");
+
         let worker = node.spawn_worker();
         node.wait_until("it fails", |n| n.read("log").contains("not sent"));
         drop(worker);
@@ -196,9 +208,11 @@ fn nothing_is_sent_without_starttls_or_to_an_unverified_server() {
             "{:?}",
             server.received_commands()
         );
+
         let reason = if offered { "SSL certificate problem" } else { "STARTTLS not supported" };
         assert!(node.read("log").contains(reason), "{}", node.read("log"));
     }
+
     // The certificate is trusted, but was issued for another address.
     let identity = TlsIdentity::new(&["127.0.0.9"]);
     let pem = identity.pem();
@@ -212,6 +226,7 @@ fn nothing_is_sent_without_starttls_or_to_an_unverified_server() {
     ));
     trust_certificate(&node, &pem);
     node.raise_alert("notice", "passive", "x");
+
     let worker = node.spawn_worker();
     node.wait_until("it fails", |n| n.read("log").contains("not sent"));
     drop(worker);
@@ -235,12 +250,14 @@ fn accounts_are_tried_in_turn() {
         account_settings(3, good.port, "none"),
     ]
     .concat();
+
     let node = AlertSandbox::new(&format!(
         "{OPS_RECIPIENT}{accounts}A2_LOGIN=mfs A2_PASSWORD=wrong-password"
     ));
     node.raise_alert("notice", "passive", "x");
     node.drain_queue();
     assert_eq!(good.mails().len(), 1);
+
     let log = node.read("log");
     assert!(
         log.contains("554 5.7.1 go away") && log.contains("535 5.7.8 authentication failed"),
@@ -260,19 +277,23 @@ fn rejected_recipient_does_not_block_the_others() {
         account_settings(1, server.port, "none")
     ));
     node.raise_alert("notice", "passive", "first");
+
     let worker = node.spawn_worker();
     server.wait_for_mails(1, 30);
     node.wait_until("it is put off", |n| n.read("log").contains("550 5.1.1 no such user"));
+
     // The next alert reaches the valid recipient while the other one is still pending, and the
     // first alert is not repeated.
     node.raise_alert("notice", "passive", "second");
     let mails = server.wait_for_mails(2, 30);
     assert!(mails.iter().all(|m| m.to == ["ops@example.com"]), "{mails:?}");
     assert!(mails[1].text().contains("second") && !mails[1].text().contains("first"));
+
     // The server has the mail before the sender has recorded its success.
     node.wait_until("nothing waits for the good one", |n| {
         !n.alert_stdout(&["queue"]).contains("ops@")
     });
+
     let queue = node.alert_stdout(&["queue"]);
     assert!(queue.contains("gone@example.com: 2 since") && queue.contains("550 5.1.1"), "{queue}");
     drop(worker);
@@ -309,6 +330,7 @@ fn hanging_server_times_out_and_the_next_account_is_used() {
     ));
     node.add_settings("CONNECT=8 DEADLINE=10");
     node.raise_alert("notice", "passive", "x");
+
     let begin = Instant::now();
     node.drain_queue();
     assert_eq!(good.mails().len(), 1);

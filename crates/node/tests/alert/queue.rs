@@ -31,6 +31,7 @@ fn flood_is_batched_into_a_few_mails_in_order_without_loss() {
     let node = sandbox_mailing_to(&server, "MOST=500");
     let worker = node.spawn_worker();
     node.raise_numbered_alerts(1..=55);
+
     // The path unit would start another worker if the first had exited before any alert arrived.
     let second_worker = node.spawn_worker();
     node.wait_until("all is sent", |n| {
@@ -38,11 +39,13 @@ fn flood_is_batched_into_a_few_mails_in_order_without_loss() {
     });
     drop((worker, second_worker));
     node.drain_queue();
+
     let mails = server.mails();
     assert!(mails.len() <= 4, "{} mails", mails.len());
     let all: Vec<String> = mails.iter().flat_map(alert_lines).collect();
     let expected: Vec<String> = (1..=55).map(|n| format!("alert {n}")).collect();
     assert_eq!(all, expected);
+
     let more: usize = mails
         .iter()
         .map(|m| m.header("Subject"))
@@ -95,11 +98,13 @@ fn mails_are_rate_limited_and_batched_after_a_burst() {
         workers.push(node.spawn_worker());
         server.wait_for_mails(n, 30);
     }
+
     workers.push(node.spawn_worker());
     for n in 3..=6 {
         node.raise_numbered_alerts(n..=n);
         std::thread::sleep(Duration::from_millis(100));
     }
+
     workers.push(node.spawn_worker());
     let mails = server.wait_for_mails(3, 60);
     assert!(begin.elapsed() > Duration::from_secs(5), "{:?}", begin.elapsed());
@@ -155,6 +160,7 @@ fn recipient_who_received_an_alert_is_not_notified_when_it_is_dropped() {
         account_settings(1, server.port, "none")
     ));
     node.raise_alert("notice", "test", "alert 1");
+
     let worker = node.spawn_worker();
     for n in 2..=5 {
         server.wait_for_mails(n - 1, 30);
@@ -163,6 +169,7 @@ fn recipient_who_received_an_alert_is_not_notified_when_it_is_dropped() {
         });
         node.raise_alert("notice", "test", format!("alert {n}"));
     }
+
     let mails = server.wait_for_mails(5, 30);
     assert!(
         node.read("log").contains("1 alerts dropped")
@@ -186,6 +193,7 @@ fn alerts_that_nobody_has_received_are_dropped_last() {
         account_settings(1, server.port, "none")
     ));
     let mut workers = Vec::new();
+
     for (n, severity) in ["critical", "critical", "notice"].into_iter().enumerate() {
         node.raise_alert(severity, "test", format!("alert {n}"));
         workers.push(node.spawn_worker());
@@ -239,6 +247,7 @@ fn undeliverable_alert_expires_and_the_next_mail_reports_the_loss() {
     let begin = Instant::now();
     node.raise_alert("notice", "test", "x");
     node.drain_queue();
+
     // The sender counts whole seconds, so its three seconds can be little more than two.
     assert!(begin.elapsed() > Duration::from_secs(2), "{:?}", begin.elapsed());
     assert!(
@@ -248,12 +257,14 @@ fn undeliverable_alert_expires_and_the_next_mail_reports_the_loss() {
         node.read("log")
     );
     assert_eq!(node.count_entries("run/queue") + node.count_entries("var/queue"), 0);
+
     let repaired = MailServer::start(MailServerBehaviour::default());
     node.add_settings(&account_settings(1, repaired.port, "none"));
     for text in ["next", "and then"] {
         node.raise_alert("notice", "test", text);
         node.drain_queue();
     }
+
     let reports_loss: Vec<bool> =
         repaired.mails().iter().map(|m| m.text().contains("1 older alerts were dropped")).collect();
     assert_eq!(reports_loss, [true, false]);
@@ -268,10 +279,12 @@ fn clock_jump_does_not_expire_alerts() {
     });
     let node = sandbox_mailing_to(&server, "LAST_PAUSE=1");
     node.raise_alert("critical", "fault", "from the boot");
+
     let alert_file =
         std::fs::read_dir(node.path("run/in")).unwrap().next().unwrap().unwrap().path();
     let years_ago = std::time::SystemTime::now() - Duration::from_secs(3 * 365 * 86400);
     std::fs::File::open(&alert_file).unwrap().set_modified(years_ago).unwrap();
+
     let worker = node.spawn_worker();
     node.wait_until("it failed four times", |n| {
         n.read("run/way/ops@example.com/fails").trim().parse().unwrap_or(0) >= 4
@@ -291,6 +304,7 @@ fn pending_alerts_go_to_the_new_recipients_after_a_change() {
         account_settings(1, server.port, "none")
     ));
     node.raise_alert("notice", "test", "x");
+
     let worker = node.spawn_worker();
     node.wait_until("it fails", |n| n.read("log").contains("550 gone"));
     drop(worker);

@@ -35,6 +35,7 @@ impl AlertSandbox {
             &format!("#!/bin/sh\nshift 3\necho \"$*\" >>{dir}/log\n"),
         );
         node.write_executable("bin/systemctl", "#!/bin/sh\necho active\n");
+
         let path = shell_quote(&format!("{dir}/bin:{}", std::env::var("PATH").unwrap()));
         node.add_settings(
             "# Written by mfsctl.\n\
@@ -50,6 +51,7 @@ impl AlertSandbox {
              DEADLINE=20 NAP=0.1\n\
              {settings}"
         ));
+
         // On a real node, the path unit creates these directories.
         for relative_path in ["run/in", "var/in"] {
             fs::create_dir_all(node.path(relative_path)).unwrap();

@@ -40,6 +40,7 @@ impl TlsIdentity {
         builder.set_subject_name(&name).unwrap();
         builder.set_issuer_name(&name).unwrap();
         builder.set_pubkey(&key).unwrap();
+
         // Clocks of virtual machines may be a little behind.
         let yesterday =
             std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs()
@@ -49,10 +50,12 @@ impl TlsIdentity {
             .unwrap();
         builder.set_not_after(&Asn1Time::days_from_now(30).unwrap()).unwrap();
         builder.append_extension(BasicConstraints::new().critical().ca().build().unwrap()).unwrap();
+
         let mut names = SubjectAlternativeName::new();
         addresses.iter().for_each(|a| {
             names.ip(a);
         });
+
         let names = names.build(&builder.x509v3_context(None, None)).unwrap();
         builder.append_extension(names).unwrap();
         builder.sign(&key, MessageDigest::sha256()).unwrap();
@@ -163,6 +166,7 @@ impl MailServer {
             mails: Mutex::default(),
             commands: Mutex::default(),
         });
+
         let listener_state = Arc::clone(&shared);
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -232,6 +236,7 @@ impl MailServerState {
         if let Some(words) = self.behaviour.rejection {
             return write_reply(&mut stream, words);
         }
+
         write_reply(&mut stream, "220 mail under test")?;
         let mut login = None;
         let mut from = String::new();
@@ -263,6 +268,7 @@ impl MailServerState {
                         write_reply(&mut stream, "334 ")?;
                         encoded = read_line(&mut stream)?;
                     }
+
                     let words = String::from_utf8(decode_block(&encoded).ok()?).ok()?;
                     let expected = self
                         .behaviour
@@ -313,6 +319,7 @@ impl MailServerState {
                         data.push_str(line.strip_prefix('.').unwrap_or(&line));
                         data.push_str("\r\n");
                     }
+
                     thread::sleep(self.behaviour.accept_delay);
                     let mail = ReceivedMail {
                         from: from.clone(),
@@ -432,6 +439,7 @@ fn handle_post(
             break at;
         }
     };
+
     let text = String::from_utf8_lossy(&received[..head]).into_owned();
     let length = text.lines().find_map(|l| {
         l.to_ascii_lowercase().strip_prefix("content-length:").map(str::trim).map(str::to_owned)
@@ -441,6 +449,7 @@ fn handle_post(
         let n = stream.read(&mut block).ok().filter(|n| *n > 0)?;
         received.extend_from_slice(&block[..n]);
     }
+
     posts.lock().unwrap().push(ReceivedPost { head: text, body: received[head + 4..].to_vec() });
     stream.write_all(format!("HTTP/1.1 {response}").as_bytes()).ok()
 }

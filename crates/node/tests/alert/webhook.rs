@@ -19,6 +19,7 @@ fn post_has_the_json_document_the_token_and_the_custom_headers() {
     );
     node.raise_alert("critical", "fault", "promotion failed: mount: wrong fs type");
     node.drain_queue();
+
     let posts = server.posts();
     assert_eq!(posts.len(), 1);
     assert!(posts[0].head.starts_with("POST /T0/path-secret HTTP/1.1"), "{}", posts[0].head);
@@ -30,6 +31,7 @@ fn post_has_the_json_document_the_token_and_the_custom_headers() {
     ] {
         assert!(posts[0].head.contains(header), "{header}: {}", posts[0].head);
     }
+
     let json = posts[0].json();
     assert_eq!(json["format"], 1);
     assert_eq!((json["cluster"].as_str(), json["node"].as_str()), (Some("test"), Some("m1")));
@@ -40,6 +42,7 @@ fn post_has_the_json_document_the_token_and_the_custom_headers() {
     assert_eq!(json["subject"], "[test] m1: promotion failed: mount: wrong fs type");
     assert!(json["text"].as_str().unwrap().contains("promotion failed"));
     assert_eq!(json["alerts"][0]["count"], 1);
+
     let first = json["alerts"][0]["first"].as_str().unwrap();
     let age =
         jiff::Timestamp::now().as_second() - first.parse::<jiff::Timestamp>().unwrap().as_second();
@@ -59,6 +62,7 @@ fn proxy_connect_response_does_not_count_as_delivery() {
         stream.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n").unwrap();
         String::from_utf8_lossy(&request[..length]).into_owned()
     });
+
     let node = AlertSandbox::new("HOOK_SECRET=https://hook.example/T0/path-secret\n");
     let output = node
         .alert_command(&["test"])
@@ -101,11 +105,13 @@ fn alert_text_cannot_inject_json() {
         "{{ 7*7 }}",
         "a | b & c ; d > e",
     ];
+
     for attempt in attempts {
         node.raise_alert("notice", "odd", attempt);
     }
     node.raise_alert("notice", "odd", b"bad \xff\xc3 bytes");
     node.drain_queue();
+
     let mut texts: Vec<String> = Vec::new();
     for post in server.posts() {
         let json = post.json();
@@ -116,6 +122,7 @@ fn alert_text_cannot_inject_json() {
             texts.push(alert["text"].as_str().unwrap().to_owned());
         }
     }
+
     let clean = |text: &str| {
         text.chars().map(|c| if c.is_ascii_control() { ' ' } else { c }).collect::<String>()
     };
@@ -135,6 +142,7 @@ fn only_a_success_status_counts_and_error_responses_are_logged() {
     node.raise_alert("notice", "passive", "x");
     node.drain_queue();
     assert_eq!(server.posts().len(), 3, "redirections are not followed");
+
     let log = node.read("log");
     assert!(
         log.contains("503 Service Unavailable: maintenance  [2J until noon")
@@ -152,6 +160,7 @@ fn oversized_message_is_split_and_its_newest_alerts_are_sent_first() {
     let node = AlertSandbox::new(&webhook_settings(&server));
     node.raise_numbered_alerts(1..=4);
     node.drain_queue();
+
     let alert_numbers = |post: &ReceivedPost| {
         let json = post.json();
         json["alerts"]
@@ -238,9 +247,11 @@ fn a_hanging_mail_server_does_not_hold_up_the_webhook() {
         account_settings(1, silent.port, "none")
     ));
     node.raise_alert("notice", "passive", "x");
+
     let begin = Instant::now();
     let worker = node.spawn_worker();
     server.wait_for_posts(1, 30);
+
     // It does not delay the next alert either.
     node.raise_alert("notice", "passive", "y");
     server.wait_for_posts(2, 30);

@@ -33,6 +33,7 @@ fn copied_succeeds_only_when_every_chunk_has_its_copies() {
         )),
         Ok(())
     );
+
     for lacking in [(1, 0), (2, 1), (10, 9)] {
         assert!(
             copied(start_master_with_counters(&[(3, 3), lacking], &[(2, 1)]))
@@ -41,6 +42,7 @@ fn copied_succeeds_only_when_every_chunk_has_its_copies() {
             "{lacking:?}"
         );
     }
+
     assert!(copied(node.closed_port()).unwrap_err().contains("does not tell"));
     let (counts, request_count) =
         start_counting_daemon(CHUNKS_MATRIX, |before| empty_counters_response(before == 0));
@@ -60,6 +62,7 @@ fn emptied_succeeds_only_when_no_chunk_needs_the_marked_disk() {
             })
             .is_some()
     };
+
     fs::create_dir_all(node.path("disk/0A")).unwrap();
     assert!(!refused(node.closed_port()), "there are no chunks");
     fs::write(node.path("disk/0A/chunk_000000000000000A_00000001.mfs"), "").unwrap();
@@ -89,6 +92,7 @@ fn missing_chunks_are_waited_for_as_long_as_some_come_back() {
         let (port, request_count) = start_counting_daemon(CHUNKS_MATRIX, answer);
         node.run_chunks("whole", port, &["3"]).map(|()| request_count.load(Ordering::SeqCst))
     };
+
     assert_eq!(waited(&[5, 4, 3, 2, 1, 0]), Ok(7), "none is missing twice in a row");
     let stderr = waited(&[3]).unwrap_err();
     assert!(

@@ -21,6 +21,7 @@ fn connected_chunkservers_are_distinguished_from_missing_ones() {
             Ok(()),
             "{version}"
         );
+
         // Two are known but disconnected, and one has never connected.
         let text = run_joined(
             &["cs1=10.45.0.2", "cs2=10.45.0.3", "cs3=10.45.0.4", "cs9=10.45.0.20"],
@@ -32,6 +33,7 @@ fn connected_chunkservers_are_distinguished_from_missing_ones() {
             text, "not connected after 0 s: cs2 (10.45.0.3) cs3 (10.45.0.4) cs9 (10.45.0.20)\n",
             "{version}"
         );
+
         let text =
             run_joined(&["cs9=10.45.0.20"], port, "mfsmaster: access denied - check password")
                 .unwrap_err();
@@ -48,6 +50,7 @@ fn connected_chunkservers_are_distinguished_from_missing_ones() {
             "{version}: {text}"
         );
     }
+
     let node = ChunksSandbox::new();
     let port = node.closed_port();
     assert!(

@@ -49,6 +49,7 @@ fn maintenance_limit_is_stored_listed_and_expired() {
     let files = || fs::read_dir(node.path("limits")).unwrap().count();
     let (port, orders) = start_fake_master(LOOPBACK, 0);
     assert_eq!(limit("100", port), Some(0));
+
     let listed = run_maintenance(&node, &["list"]).1;
     let (left, rest) = listed.strip_prefix("10.45.0.3:9422 ").unwrap().split_once(' ').unwrap();
     assert!(
@@ -57,6 +58,7 @@ fn maintenance_limit_is_stored_listed_and_expired() {
     );
     assert_eq!(run_maintenance(&node, &["expire"]).0, Some(0));
     assert!(orders.lock().unwrap().is_empty(), "it is not time");
+
     // The time is over, but the master does not end the maintenance. The limit is kept for another
     // attempt.
     for (port, reason) in
@@ -72,6 +74,7 @@ fn maintenance_limit_is_stored_listed_and_expired() {
             "{errors}"
         );
     }
+
     // The second master no longer knows the chunkserver.
     for port in [port, start_fake_master(LOOPBACK, 41).0] {
         limit("0", port);
@@ -81,6 +84,7 @@ fn maintenance_limit_is_stored_listed_and_expired() {
         );
         assert_eq!(files(), 0);
     }
+
     assert_eq!(*orders.lock().unwrap(), MAINTENANCE_OFF_PAYLOAD);
     assert_eq!(run_maintenance(&node, &["clear", SERVER]).0, Some(0), "nothing there is fine");
     assert_eq!((run_maintenance(&node, &["both", SERVER]).0, files()), (Some(0), 0));
@@ -112,6 +116,7 @@ fn rebooted_standby_leaves_expiry_to_the_active_master() {
             &["limit", SERVER, "0", address, &port.to_string(), "ann", "disk swap"],
         );
         run_maintenance(&node, &["both", SERVER]);
+
         let text = fs::read_to_string(&file).unwrap();
         let (first, own_boot) = text.split_once('\n').unwrap();
         let (end, rest) = first.split_once(' ').unwrap();
@@ -120,11 +125,13 @@ fn rebooted_standby_leaves_expiry_to_the_active_master() {
             format!("{address} {port} ann|disk swap"),
             "as older versions write and read it"
         );
+
         let end = end.parse::<u64>().unwrap() - overdue_seconds;
         fs::write(&file, format!("{end} {rest}\n{}\n", boot.unwrap_or(own_boot.trim()))).unwrap();
         assert_eq!(run_maintenance(&node, &["expire"]).0, Some(0));
         *orders.lock().unwrap() == MAINTENANCE_OFF_PAYLOAD
     };
+
     // No interface has this address.
     let other = "127.0.0.2";
     assert!(ends(other, 0, None), "it was on all the time");

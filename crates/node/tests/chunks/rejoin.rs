@@ -65,6 +65,7 @@ fn rejoin_with_reconnect(
     });
     let result = run_rejoin(node, [master_port, master.port(), chunkserver_port], seconds, "");
     assert!(node.path("reloaded").exists(), "{result:?}");
+
     drop((daemon.join().unwrap(), servers));
     result
 }
@@ -112,6 +113,7 @@ fn a_chunkserver_that_disconnects_while_the_master_is_queried_is_not_back() {
         }
         sender.send(TcpStream::connect(master).unwrap())
     });
+
     let (port, master_requests) = start_counting_daemon(CHUNKS_MATRIX, move |before| {
         if before == 1 {
             new_connection.recv().unwrap().shutdown(Shutdown::Both).unwrap();
@@ -149,6 +151,7 @@ fn chunkserver_without_progress_fails_and_is_not_reloaded_again() {
     );
     assert_eq!(disk_requests.load(Ordering::SeqCst), 2);
     assert!(!node.path("mark").exists(), "it is connected with its new settings");
+
     fs::remove_file(node.path("reloaded")).unwrap();
     assert!(
         run_rejoin(&node, [port, node.closed_port(), chunkserver_port], 2, "")
@@ -172,6 +175,7 @@ fn reload_safety_is_checked_after_the_wait() {
             7,
         )
     });
+
     assert!(
         run_rejoin(&node, [port, node.closed_port(), chunkserver_port], 5, "spared")
             .unwrap_err()

@@ -55,6 +55,7 @@ impl RealMfsmaster {
         let cache = below(&lab_cache());
         let pools = cache.iter().flat_map(|entry| below(&entry.join("public/debian/pool")));
         let mut newest = BTreeMap::new();
+
         for package in pools {
             let name = package.file_name().unwrap().to_string_lossy().into_owned();
             let Some(version) =
@@ -66,6 +67,7 @@ impl RealMfsmaster {
             let known = newest.entry(key[0]).or_insert((key.clone(), package.clone()));
             *known = known.clone().max((key, package));
         }
+
         let library = cache.into_iter().find(|entry| entry.join("ld-linux-x86-64.so.2").exists());
         let masters: Vec<Self> = newest
             .into_values()
@@ -114,6 +116,7 @@ impl RealMfsmaster {
                 );
             }
         }
+
         let master =
             Self { version, tree: tree.path().to_owned(), _unpacked: Some(tree), library: None };
         if master.can_run() {

@@ -128,6 +128,7 @@ impl MasterSandbox {
         ] {
             fs::create_dir_all(node.path(relative_path)).unwrap();
         }
+
         let peer = if name == "node1" { "node2" } else { "node1" };
         let dir = node.dir.path().display();
         // The fake programs get their settings from the same file.
@@ -160,6 +161,7 @@ impl MasterSandbox {
         for (program, body) in FAKE_PROGRAMS {
             node.fake_program(program, body);
         }
+
         node.write("process/comm", "mfsmaster\n");
         node.write("process/cgroup", "0::/system.slice/moosefs-master.service\n");
         let owner = fs::metadata(node.path("data/mfs")).unwrap();
@@ -187,6 +189,7 @@ impl MasterSandbox {
             let path = node.path(&format!("proc/{live}"));
             std::os::unix::fs::symlink(Path::new("/proc").join(live), path).unwrap();
         }
+
         node.set_in_sync("Secondary/Secondary");
         node
     }
@@ -217,6 +220,7 @@ impl MasterSandbox {
         if let Ok(old) = fs::metadata(&path) {
             fs::set_permissions(&new, old.permissions()).unwrap();
         }
+
         fs::rename(new, path).unwrap();
         // The node program reads the addresses from the kernel's routing table.
         if relative_path == "addresses" {
@@ -326,6 +330,7 @@ impl MasterSandbox {
         for name in ["comm", "cgroup"] {
             self.write(&format!("proc/5000000/{name}"), &self.read(&format!("process/{name}")));
         }
+
         self.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A x\n");
         self.write(
             "addresses",

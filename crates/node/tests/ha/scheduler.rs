@@ -50,6 +50,7 @@ fn configure_jobs(
         after_backup_secret: None,
         export_password: None,
     };
+
     edit(&mut config);
     ["etc", "run/lock", "alerts", "proc/self"]
         .into_iter()

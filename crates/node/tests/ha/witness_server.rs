@@ -180,6 +180,7 @@ fn witness_accepts_earlier_secrets_and_ignores_wrong_or_malformed_requests() {
         ["yes - -", "yes - -", ""]
     );
     assert_eq!(send_sealed_request(&witness, "new", "claim mfs node1 ../t"), "");
+
     for nonsense in
         ["claim mfs node1 t deadbeef\n", "\n", "claim mfs ../../etc t x\n", &"x".repeat(10_000)]
     {
@@ -203,6 +204,7 @@ fn connection_from_an_unexpected_address_is_refused_and_logged() {
             .stdin(Stdio::null());
         lossy_text(&command.output().unwrap().stderr)
     };
+
     assert!(stderr_for("10.9.0.1").contains(
         "refused 10.9.0.1: a master must connect from its address in the inventory (10.1.0.1 \
          10.1.0.2)"
@@ -223,11 +225,13 @@ fn an_extended_request_gets_the_revision_and_the_report_from_before() {
             ("release mfs node1 a", "yes - -"),
         ],
     );
+
     let read = |name| std::fs::read_to_string(witness.path(name)).unwrap();
     assert_eq!(
         [read("w1/mfs"), read("w1/mfs.node1.checkpoint")],
         ["- -\n2 votes\n", "2 5 7 90 80\n"]
     );
+
     std::fs::write(witness.path("w1/mfs.node1.checkpoint"), "").unwrap();
     assert_responses(
         &witness,

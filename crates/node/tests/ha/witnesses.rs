@@ -56,6 +56,7 @@ impl WitnessSandbox {
             // A witness without a record would abstain.
             std::fs::create_dir(&var).unwrap();
             std::fs::write(var.join("mfs"), "- -\n").unwrap();
+
             let conf = dir.path().join(format!("conf{n}"));
             let text = format!(
                 "SECRET='s3cret $x' MASTERS=127.0.0.1 NODES='node1 node2' RESOURCE=mfs VAR={}\n\
@@ -65,6 +66,7 @@ impl WitnessSandbox {
                 dir.path().display()
             );
             std::fs::write(&conf, text).unwrap();
+
             let script = dir.path().join("mfs-witness");
             let is_unreachable = Arc::new(AtomicBool::new(false));
             unreachable.push(Arc::clone(&is_unreachable));
@@ -80,10 +82,12 @@ impl WitnessSandbox {
                     if responses_lost.load(Ordering::SeqCst) {
                         command.args(["-c", "sh \"$0\" | sed -n -u 1p"]);
                     }
+
                     command
                         .arg(&script)
                         .env("MFS_WITNESS_CONF", &conf)
                         .env("REMOTE_ADDR", "127.0.0.1");
+
                     let child = command
                         .stdin(Stdio::from(input))
                         .stdout(Stdio::from(output))

@@ -30,6 +30,7 @@ fn crashed_directory_is_rebuilt_up_to_the_last_change() {
             ("203".into(), FILE_SYSTEM_ID.into(), "78".into())
         );
         assert_eq!(metadata_version(&node.path("work/result/metadata.mfs")), 203);
+
         // A second run does no work, and the data directory itself was not touched.
         let log = fs::metadata(node.path("work/restore.log")).unwrap().modified().unwrap();
         assert_eq!(node.keep_and_build(203, BACK_METADATA).unwrap(), report);
@@ -78,6 +79,7 @@ fn changes_that_mfsmaster_cannot_replay_are_corrected() {
         &["FLOCK(37,1,5,W)", "FLOCK(37,2,6,R)", "FLOCK(37,1,5,U)", "FLOCK(37,2,6,U)"],
         &["WRITE(37,1,1,0):19", "UNLOCK(19)", "ARCHCHG(37,0,1):1,1,0"],
     ];
+
     for changes in histories {
         with_each_mfsmaster(|node| {
             load_crashed_directory(node);
@@ -114,16 +116,19 @@ fn refused_change_is_left_out_only_if_it_affects_no_file_content() {
     fs::rename(node.path("bin/mfsmaster"), node.path("bin/mfsmaster.real")).unwrap();
     node.fake_program("mfsmaster", REFUSING_MFSMASTER);
     load_crashed_directory(&node);
+
     let more = "203: 1795342933|UNLOCK(99)\n\
                 204: 1795342933|CHUNKDEL(99,1)\n\
                 205: 1795342933|CHUNKDEL(98,1)\n";
     node.edit_file("data/changelog.0.mfs", |b| [&b[..], more.as_bytes()].concat());
     assert_eq!(value_of_key(&node.keep_and_build(206, BACK_METADATA).unwrap(), "version"), "206");
+
     let left_out: String = more.split_inclusive('\n').take(2).collect();
     assert_eq!(fs::read_to_string(node.path("work/left-out")).unwrap(), left_out);
     node.edit_file("data/changelog.0.mfs", |b| {
         [&b[..], b"206: 1795342933|TRUNC(99,0):7\n"].concat()
     });
+
     let error = node.keep_and_build(207, BACK_METADATA).unwrap_err();
     assert!(
         error.contains(
@@ -131,6 +136,7 @@ fn refused_change_is_left_out_only_if_it_affects_no_file_content() {
         ),
         "{error}"
     );
+
     // That command passes the version in this form.
     let mut args = node.build_args(206, "volume", "-", BACK_METADATA);
     args[4] = "=206".to_owned();
@@ -224,6 +230,7 @@ fn metadata_that_cannot_be_read_is_refused_with_the_reason() {
         }),
         ("is not metadata of MooseFS 2 or later", |_| Vec::new()),
     ];
+
     for (reason, damage) in cases {
         let node = RestoreSandbox::new();
         load_crashed_directory(&node);
@@ -232,12 +239,14 @@ fn metadata_that_cannot_be_read_is_refused_with_the_reason() {
         assert!(error.contains(reason), "{reason}: {error}");
         assert!(!node.path("work/result").exists());
     }
+
     let node = RestoreSandbox::new();
     assert!(
         node.keep_and_build(203, BACK_METADATA)
             .unwrap_err()
             .contains("has neither metadata nor changelogs")
     );
+
     fs::write(node.path("data/metadata.mfs.empty"), b"MFSM NEW").unwrap();
     assert!(
         node.keep_and_build(1, &["metadata.mfs.empty"])
@@ -258,6 +267,7 @@ fn another_base_is_tried_when_the_first_is_damaged_inside() {
             }
             b
         });
+
         let both = ["metadata.mfs.back", "metadata.mfs.back.1"];
         let alone = node.keep_and_build(203, BACK_METADATA).unwrap_err();
         assert!(alone.contains("nothing was changed") && alone.contains("restore.log"), "{alone}");
@@ -437,9 +447,11 @@ fn copy_with_different_content_is_kept_next_to_the_new_one() {
     node.run_keep("data", "volume").unwrap();
     node.edit_file("data/changelog.0.mfs", |b| [&b[..], b"203: 1795342933|CREATE(1,x)\n"].concat());
     node.run_keep("data", "volume").unwrap();
+
     let sizes = ["volume-1", "volume"]
         .map(|d| fs::metadata(node.path("work").join(d).join("changelog.0.mfs")).unwrap().len());
     assert!(sizes[0] < sizes[1]);
+
     // A damaged copy is neither used nor copied.
     node.edit_file("work/volume/metadata.mfs.back", |mut b| {
         b[100] ^= 1;
@@ -454,6 +466,7 @@ fn copy_with_different_content_is_kept_next_to_the_new_one() {
         node.run_keep("work/volume", "metalogger-1").unwrap_err().contains("its checksums differ")
     );
     assert!(node.run_keep("work/volume-1", "metalogger-1").is_ok());
+
     node.run_keep("data", "volume").unwrap();
     assert_eq!(
         value_of_key(

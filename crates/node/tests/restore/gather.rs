@@ -106,6 +106,7 @@ fn a_sparse_file_is_not_read_but_a_compressed_one_is() {
         file.set_len(size).unwrap();
         assert_eq!(changelog_summary(&run_gather(&node)), expected);
     }
+
     // With compression, ZFS reports fewer blocks than the changelog's size needs. Holes have the
     // same effect here.
     file.set_len(whole).unwrap();
@@ -138,6 +139,7 @@ fn kept_lists_copies_and_emergency_metadata_including_quarantined_ones() {
     for to in [&file, &aside] {
         fs::copy(node.path("data/metadata.mfs.back"), to).unwrap();
     }
+
     let report = node
         .run_metadata(&[
             "kept",

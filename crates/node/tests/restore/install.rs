@@ -56,12 +56,14 @@ fn untouched_reports_whether_a_failed_install_changed_the_directory() {
             &node.path_string("archive/run"),
         ])
     };
+
     node.simulate_full_disk(true);
     assert!(node.run_install().is_err());
     untouched().unwrap();
     node.simulate_full_disk(false);
     node.run_install().unwrap();
     assert!(untouched().unwrap_err().contains("has the restored metadata"));
+
     // This is the state between the two renames.
     fs::remove_file(node.path("work/installed")).unwrap();
     fs::remove_dir_all(node.path("data")).unwrap();
@@ -83,6 +85,7 @@ fn refusals_change_nothing() {
     let old = directory_contents(&node.path("data"));
     fs::write(node.path("proc/7/comm"), "mfsmaster\n").unwrap();
     assert!(node.run_install().unwrap_err().contains("mfsmaster runs here"));
+
     fs::remove_file(node.path("proc/7/comm")).unwrap();
     node.simulate_full_disk(true);
     assert!(node.run_install().unwrap_err().contains("MiB are needed"));
@@ -92,6 +95,7 @@ fn refusals_change_nothing() {
         b
     });
     assert!(node.run_install().unwrap_err().contains("is damaged"));
+
     fs::remove_dir_all(node.path("work/result")).unwrap();
     assert!(node.run_install().unwrap_err().contains("no metadata to install"));
     assert_eq!(directory_contents(&node.path("data")), old);
@@ -166,6 +170,7 @@ fn forget_removes_only_rehearsal_directories() {
     let home = node.path_string("home");
     fs::create_dir_all(node.path("home/rehearsal-20260101T000000-ab12-77/scratch")).unwrap();
     fs::create_dir_all(node.path("home/20260101T000000-ab12")).unwrap();
+
     // The first is from a rehearsal that was killed two days ago, and the second belongs to another
     // operator.
     for (left, age) in [("rehearsal-a", "2 days ago"), ("rehearsal-b", "1 hour ago")] {
@@ -176,6 +181,7 @@ fn forget_removes_only_rehearsal_directories() {
             .status()
             .unwrap();
     }
+
     node.run_metadata(&["forget", &home, "rehearsal-20260101T000000-ab12-77"]).unwrap();
     assert!(!node.path("home/rehearsal-20260101T000000-ab12-77").exists());
     assert!(!node.path("home/rehearsal-a").exists() && node.path("home/rehearsal-b").exists());
@@ -197,6 +203,7 @@ fn a_copy_sent_in_pieces_arrives_whole_or_not_at_all() {
     assert!(
         node.run_metadata(&["arrived", &work, "brought-1"]).unwrap_err().contains("is incomplete")
     );
+
     let sum = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     fs::write(part.join("SHA256SUMS"), format!("{sum}  metadata.mfs\n")).unwrap();
     node.run_metadata(&["arrived", &work, "brought-1"]).unwrap();

@@ -88,6 +88,7 @@ fn unlocks_appended_by_a_failover_do_not_count_as_another_history() {
     node.edit_file("data/changelog.0.mfs", |b| {
         [&b[..], b"191: 1795342932|UNLOCK(7)\n192: 1795342932|UNLOCK(9)\n"].concat()
     });
+
     let report = node.keep_and_build(203, BACK_METADATA).unwrap();
     assert_eq!(
         (
@@ -97,6 +98,7 @@ fn unlocks_appended_by_a_failover_do_not_count_as_another_history() {
         ),
         ("203".into(), "12".into(), "2".into())
     );
+
     // They are kept if only the volume reaches that far.
     node.edit_changelog_lines("ml/changelog_ml.0.mfs", keep_only_changes(0, 190));
     let report = node.keep_and_build(193, BACK_METADATA).unwrap();
@@ -104,6 +106,7 @@ fn unlocks_appended_by_a_failover_do_not_count_as_another_history() {
         (value_of_key(&report, "version"), value_of_key(&report, "dropped")),
         ("193".into(), "0".into())
     );
+
     // If another change follows them, they were served, and the histories have diverged.
     let node = volume_and_metalogger();
     node.edit_changelog_lines("data/changelog.0.mfs", keep_only_changes(0, 190));
@@ -132,6 +135,7 @@ fn changes_corrected_by_a_start_do_not_count_as_another_history() {
         "ml/changelog_ml.0.mfs",
         &["SESDEL(1)", "FLOCK(37,1,5,U)", "UNLOCK(99)", "SETFILECHUNK(37,0,0)", "ACCESS(37)"],
     );
+
     let report = node.keep_and_build(208, BACK_METADATA).unwrap();
     assert_eq!(
         (
@@ -141,6 +145,7 @@ fn changes_corrected_by_a_start_do_not_count_as_another_history() {
         ),
         ("208".into(), "1".into(), "0".into())
     );
+
     node.edit_file("ml/changelog_ml.0.mfs", |b| {
         String::from_utf8(b).unwrap().replace("SETFILECHUNK(37", "LENGTH(37").into_bytes()
     });
@@ -159,11 +164,13 @@ fn abandoned_changes_before_the_metadata_version_are_ignored() {
         [b"110: 1795342932|CREATE(1,other)\n", &b[..]].concat()
     });
     assert_eq!(value_of_key(&node.keep_and_build(203, BACK_METADATA).unwrap(), "changes"), "78");
+
     // The abandoned history went further than the second had at the hourly rotation, when the disk
     // was full.
     let earlier = "130: 1795342932|CREATE(1,other)\n120: 1795342932|ACCESS(1)\n121: 1795342932|ACC";
     std::fs::write(node.path("data/changelog.1.mfs"), earlier).unwrap();
     assert_eq!(value_of_key(&node.keep_and_build(203, BACK_METADATA).unwrap(), "changes"), "78");
+
     node.edit_file("data/changelog.0.mfs", |b| {
         [b"130: 1795342932|CREATE(1,other)\n", &b[..]].concat()
     });
@@ -185,6 +192,7 @@ fn appended_unlocks_are_dropped_from_either_copy() {
                 .concat()
         });
         node.edit_changelog_lines("data/changelog.0.mfs", keep_only_changes(0, 191));
+
         let report = node.keep_and_build(192, BACK_METADATA).unwrap();
         assert_eq!(
             (

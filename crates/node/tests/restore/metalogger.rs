@@ -132,6 +132,7 @@ fn metalogger_that_has_already_started_over_is_not_reset_again() {
             .unwrap()
             .starts_with("4789: ")
     );
+
     fs::write(node.path("ml/changelog_ml.0.mfs"), "3683: 1|ACCESS(1)\n").unwrap();
     run_follow(&node).unwrap();
     assert_eq!(
@@ -179,6 +180,7 @@ fn newest_files_are_moved_aside_if_there_is_no_space_for_a_copy() {
         "saved=\n"
     );
     assert!(fs::read_to_string(node.path("work/passed")).unwrap().contains("MiB are needed"));
+
     run_follow(&node).unwrap();
     let aside = node.path("ml/.mfsctl-restore/work");
     assert!(fs::read_to_string(aside.join("changelog_ml.0.mfs")).unwrap().starts_with("4789: "));
@@ -243,6 +245,7 @@ fn large_unneeded_files_are_moved_aside_instead_of_copied() {
         "saved=\n"
     );
     assert!(fs::read_to_string(node.path("work/passed")).unwrap().contains("would take too long"));
+
     run_follow(&node).unwrap();
     assert!(node.path("ml/.mfsctl-restore/work/metadata_ml.mfs.back").exists());
     assert!(
@@ -261,6 +264,7 @@ fn nothing_is_removed_before_it_is_copied() {
             old("ml/changelog_ml.0.mfs") || node.path("work/metalogger/SHA256SUMS").exists(),
             "{step}"
         );
+
         run_follow(node).unwrap_or_else(|error| panic!("{step}: {error}"));
         assert_eq!(
             fs::read_to_string(node.path("ml/changelog_ml.0.mfs")).unwrap(),

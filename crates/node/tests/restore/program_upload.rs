@@ -65,6 +65,7 @@ fn program_is_uploaded_once_and_unused_versions_are_removed() {
             .contains("is not on this machine")
     );
     assert!(!node.path("first").exists());
+
     fs::create_dir(node.path("first")).unwrap();
     for (name, hours) in [("old", 25), ("in-use", 1)] {
         File::create(node.path("first").join(name))
@@ -72,6 +73,7 @@ fn program_is_uploaded_once_and_unused_versions_are_removed() {
             .set_modified(SystemTime::now() - Duration::from_secs(hours * 3600))
             .unwrap();
     }
+
     let expected = format!("{} gather a b\n", node.path_string("first/v1"));
     assert_eq!(upload_and_run(&node, "v1", 99, &["gather", "a b"]).unwrap(), expected);
     assert_eq!(upload_and_run(&node, "v1", 99, &[]).unwrap(), "");
@@ -83,6 +85,7 @@ fn program_is_uploaded_once_and_unused_versions_are_removed() {
         (String::new(), expected)
     );
     assert_eq!(list_dir(&node, "first"), ["in-use", "v1"]);
+
     // A power cut can leave the file empty.
     fs::write(node.path("first/v1"), "").unwrap();
     assert_ne!(run_launcher(&node, "v1", &["--lacks"]).unwrap(), "");
@@ -111,6 +114,7 @@ fn unwritable_directory_is_skipped() {
             .unwrap()
             .starts_with(&node.path_string("second/v1"))
     );
+
     let (node, _disk) = RestoreSandbox::on_tmpfs("1m");
     assert!(
         upload_and_run(&node, "v1", 2 << 20, &["gather"])
@@ -118,6 +122,7 @@ fn unwritable_directory_is_skipped() {
             .contains("free 3 MiB in one of them")
     );
     assert!(list_dir(&node, "first").is_empty() && list_dir(&node, "second").is_empty());
+
     // Nothing is run from, or written to, a directory that another user owns.
     upload_and_run(&node, "v1", 99, &[]).unwrap();
     std::os::unix::fs::chown(node.path("first"), Some(65_534), None).unwrap();

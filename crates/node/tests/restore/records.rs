@@ -35,6 +35,7 @@ fn restore_is_in_progress_until_finished_and_recorded_as_missed_if_it_ends_elsew
         (read_record(&node, "first/plan").unwrap(), read_record(&node, "under-way").unwrap()),
         ("target=node1\n".into(), "first\n".into())
     );
+
     for dir in ["scratch", "volume.new", "volume"] {
         fs::create_dir(node.path("home/first").join(dir)).unwrap();
     }
@@ -47,6 +48,7 @@ fn restore_is_in_progress_until_finished_and_recorded_as_missed_if_it_ends_elsew
         ["scratch", "volume.new", "volume"].map(|dir| node.path("home/first").join(dir).exists()),
         [false, false, true]
     );
+
     // The restore is run again, so the changes received since will be abandoned too.
     fs::write(node.path("home/first/afresh"), "x").unwrap();
     begin_restore(&node, "first");
@@ -54,10 +56,12 @@ fn restore_is_in_progress_until_finished_and_recorded_as_missed_if_it_ends_elsew
         ["first/afresh", "first/ended", "missed"].map(|name| read_record(&node, name)),
         [None, None, None]
     );
+
     // The restore ends without this node, and so does the next one.
     begin_restore(&node, "second");
     begin_restore(&node, "third");
     assert_eq!(read_record(&node, "missed").unwrap(), "first\nsecond\n");
+
     fs::write(node.path("home/third/afresh"), "x").unwrap();
     begin_restore(&node, "fourth");
     assert_eq!(read_record(&node, "missed").unwrap(), "first\nsecond\n");

@@ -103,6 +103,7 @@ impl RestoreSandbox {
         for relative_path in ["bin", "work", "data", "ml", "proc/7", "emergency"] {
             fs::create_dir_all(node.path(relative_path)).unwrap();
         }
+
         node.fake_program("mfsmaster", FAKE_MFSMASTER);
         fs::write(node.path("proc/7/comm"), "mfsmetalogger\n").unwrap();
         fs::write(
@@ -181,6 +182,7 @@ impl RestoreSandbox {
         if !strace_args.is_empty() {
             command.args(["-qq", "-o", "/dev/null"]).args(strace_args).arg(program_path());
         }
+
         command.arg("metadata").args(args.iter().map(AsRef::as_ref)).stdin(Stdio::null());
         let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.path_string("bin"));
         command.env("MFS_RESTORE_PATH", &path).env("PATH", path).env("MFS_RESTORE_WAIT", "2");

@@ -132,6 +132,7 @@ impl Transport for FakeTransport {
                 StreamOutcome::Ended(output)
             });
         };
+
         let until = Instant::now() + request.timeout;
         let mut pieces = VecDeque::from(pieces);
         let mut next = Instant::now() + pieces.front().map_or(Duration::ZERO, |(pause, _)| *pause);
@@ -145,6 +146,7 @@ impl Transport for FakeTransport {
                 piece = ready;
                 next = now + pieces.front().map_or(Duration::ZERO, |(pause, _)| *pause);
             }
+
             if take(&piece).is_break() {
                 return Ok(StreamOutcome::Stopped);
             }
@@ -200,6 +202,7 @@ impl Transport for FakeTransport {
                 reason: "bash: not found".to_owned(),
             });
         }
+
         if std::mem::take(&mut lock_ignoring_poison(&self.host.state).next_tunnel_times_out) {
             self.lost_reason = Some(TUNNEL_TIMED_OUT.to_owned());
             return Err(RemoteError::Unreachable {
@@ -207,6 +210,7 @@ impl Transport for FakeTransport {
                 reason: TUNNEL_TIMED_OUT.to_owned(),
             });
         }
+
         let service = lock_ignoring_poison(&self.host.state).services.get(&port).cloned();
         let address = format!("{host}:{port}");
         let answer = service

@@ -69,6 +69,7 @@ pub(super) fn authenticate_session(
         methods: Vec::new(),
         configured_public_keys: configured,
     };
+
     let done = authenticator.refresh_methods()? || authenticator.try_all_methods()?;
     if done {
         // A server may need several methods; the last one that was tried completed the login.
@@ -83,6 +84,7 @@ pub(super) fn authenticate_session(
             "authenticated"
         );
     }
+
     if done {
         Ok(())
     } else {
@@ -116,11 +118,13 @@ impl SshAuthenticator<'_> {
         let keys = if self.server_offers("publickey") { self.load_keys() } else { Vec::new() };
         let has_explicit_keys = self.settings.has_explicit_identities;
         let has_password = self.settings.password.is_some();
+
         // Explicitly configured keys come before the agent's other keys, which may use up the
         // server's limit of attempts.
         if self.try_agent(true)? || (!has_explicit_keys && self.try_agent(false)?) {
             return Ok(true);
         }
+
         let (locked, unlocked): (Vec<PrivateKeyFile>, Vec<PrivateKeyFile>) =
             keys.into_iter().partition(|k| {
                 k.encrypted && !self.secrets.has_accepted_secret(&k.passphrase_prompt())
@@ -188,6 +192,7 @@ impl SshAuthenticator<'_> {
                 self.settings.skipped.join(", ")
             );
         }
+
         RemoteError::Auth {
             node: self.settings.node.clone(),
             user: self.settings.user.clone(),
@@ -218,12 +223,14 @@ impl SshAuthenticator<'_> {
                 Some(&format!("then the server closed the connection, {why}")),
             ));
         }
+
         if is_timeout(error) || is_auth_unanswered(error) {
             return LoginError::Failed(unreachable_error(
                 self.settings,
                 "no answer while logging in".to_owned(),
             ));
         }
+
         LoginError::Failed(
             self.auth_error(AuthFailure::CredentialsRejected, Some(&ssh_error_message(error))),
         )
@@ -274,12 +281,14 @@ impl SshAuthenticator<'_> {
             let identities = agent.identities()?;
             Ok((agent, identities))
         });
+
         let Ok((agent, identities)) = identities else {
             if configured {
                 self.record_agent_attempt(&format!("at {} (does not answer)", socket.display()));
             }
             return Ok(false);
         };
+
         for identity in &identities {
             if !self.server_offers("publickey")
                 || self
@@ -290,10 +299,12 @@ impl SshAuthenticator<'_> {
             {
                 continue;
             }
+
             if is_security_key(identity.blob()) {
                 self.record_agent_attempt(&format!("{} ({NO_SECURITY_KEYS})", identity.comment()));
                 continue;
             }
+
             self.record_agent_attempt(identity.comment());
             if self.evaluate_attempt(agent.userauth(&self.settings.user, identity))? {
                 return Ok(true);
@@ -339,6 +350,7 @@ impl SshAuthenticator<'_> {
                     passphrase,
                 )
             });
+
             match with {
                 Some(Ok(())) => Ok(()),
                 Some(Err(e))
@@ -352,6 +364,7 @@ impl SshAuthenticator<'_> {
                 _ => plain(passphrase),
             }
         };
+
         if !key.encrypted {
             let outcome = attempt(None);
             let unreadable = outcome
@@ -362,6 +375,7 @@ impl SshAuthenticator<'_> {
             self.tried.push(unreadable.map_or(name.clone(), |reason| format!("{name} ({reason})")));
             return self.evaluate_attempt(outcome);
         }
+
         let lookup = self.secrets.find_secret(&key.passphrase_prompt(), "", |passphrase| {
             let outcome = attempt(Some(passphrase));
             // Only libssh2's own decryption of the key fails this way. Any response from the server
@@ -388,6 +402,7 @@ impl SshAuthenticator<'_> {
         }
         let settings = self.settings;
         let secrets = self.secrets;
+
         // A jump host has the same password for all nodes behind it.
         let (place, node) = if settings.is_jump_host {
             (format!(" on {}", settings.host), "")
@@ -402,6 +417,7 @@ impl SshAuthenticator<'_> {
             secrets.start_search(&slot, &secret_name, node, settings.password.clone()),
         );
         let started = Instant::now();
+
         // After a key, PAM may ask nothing at all, so the dialog is worth one attempt without a
         // password.
         let is_second_factor =
@@ -452,6 +468,7 @@ impl SshAuthenticator<'_> {
             {
                 outcome = self.session.userauth_keyboard_interactive(user, dialog);
             }
+
             let unanswered_note = dialog
                 .unanswered_prompt
                 .take()
@@ -460,6 +477,7 @@ impl SshAuthenticator<'_> {
             if self.evaluate_attempt(outcome)? {
                 return Ok(true);
             }
+
             // After a refused `password` attempt, sshd disconnects even when a later dialog
             // succeeds, because PAM still holds the refusal (pam_setcred). That method is therefore
             // tried last.
@@ -467,6 +485,7 @@ impl SshAuthenticator<'_> {
                 return Ok(false);
             }
         }
+
         if !self.server_offers("password") || dialog.operator_answered {
             return Ok(false);
         }
@@ -476,6 +495,7 @@ impl SshAuthenticator<'_> {
         if self.evaluate_attempt(self.session.userauth_password(user, &password))? {
             return Ok(true);
         }
+
         // The password may have been right, with a one-time code required after it
         // (`AuthenticationMethods`, sshd_config(5)).
         let is_only_method = self.methods == ["password"];
@@ -644,6 +664,7 @@ mod tests {
                 STANDARD.encode(body)
             )
         };
+
         assert!(!is_encrypted(&openssh(b"none")));
         assert!(is_encrypted(&openssh(b"aes256-ctr")));
         assert!(is_encrypted("-----BEGIN ENCRYPTED PRIVATE KEY-----\n"));

@@ -103,6 +103,7 @@ impl SshConfigParser<'_> {
             }
             Err(e) => return Err(format!("cannot read {}: {e}", path.display())),
         };
+
         let mut active = true;
         for (index, line) in text.lines().enumerate() {
             let location = format!("{}:{}", path.display(), index + 1);
@@ -110,6 +111,7 @@ impl SshConfigParser<'_> {
                 split_config_line(line).map_err(|message| format!("{location}: {message}"))?;
             let Some((keyword, values)) = words.split_first() else { continue };
             let keyword = keyword.to_ascii_lowercase();
+
             // Newer versions of ssh also treat single quotes and backslashes as quoting.
             self.config.may_differ_from_ssh |=
                 UNSUPPORTED_KEYWORDS.contains(&keyword.as_str()) || line.contains(['\'', '\\']);
@@ -164,6 +166,7 @@ fn split_config_line(line: &str) -> Result<Vec<String>, String> {
     if line.is_empty() || line.starts_with('#') {
         return Ok(Vec::new());
     }
+
     let end = line.find(|c: char| c.is_whitespace() || c == '=').unwrap_or(line.len());
     let (keyword, rest) = line.split_at(end);
     let rest = rest.trim_start();
@@ -182,6 +185,7 @@ fn split_config_line(line: &str) -> Result<Vec<String>, String> {
             c => word.get_or_insert_default().push(c),
         }
     }
+
     words.extend(word);
     if quoted { Err("a quote is not closed".to_owned()) } else { Ok(words) }
 }
@@ -264,6 +268,7 @@ impl SshConfigTokens<'_> {
                 chars = rest.chars();
                 continue;
             }
+
             if c != '%' {
                 out.push(c);
                 continue;

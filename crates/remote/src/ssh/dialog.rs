@@ -49,6 +49,7 @@ impl<'a> KeyboardDialog<'a> {
             self.password_sent = true;
             return self.password.current_secret().unwrap_or_default();
         }
+
         let text = format!("{instructions}\n{}", question.text);
         let text = text
             .trim()
@@ -127,6 +128,7 @@ mod tests {
             );
             dialog.password.mark_accepted();
         }
+
         let asked = crate::lock_ignoring_poison(&prompts.1).clone();
         assert_eq!(
             asked,
@@ -150,6 +152,7 @@ mod tests {
         ] {
             assert!(is_one_time_code_prompt(code), "{code}");
         }
+
         for code in
             ["请输入验证码：", "动态口令: ", "动态密码:", "一次性密码：", "请输入令牌上的数字:"]
         {

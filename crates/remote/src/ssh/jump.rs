@@ -102,11 +102,13 @@ pub(super) fn open_tunnel(
             unreachable_error(settings, format!("{jump_host}: {}", ssh_error_message(&e)))
         }
     })?;
+
     let failed = |e: io::Error| {
         unreachable_error(settings, format!("cannot create the tunnel through the jump host: {e}"))
     };
     let (near, far) = UnixStream::pair().map_err(failed)?;
     far.set_nonblocking(true).map_err(failed)?;
+
     let (session, socket) = jump.into_parts();
     let pump = TunnelRelay {
         session,
@@ -158,6 +160,7 @@ impl TunnelRelay {
             );
             progress = true;
         }
+
         if !self.to_target.is_empty()
             && let Some(n) =
                 none_if_would_block(self.channel.write(self.to_target.make_contiguous()))?
@@ -165,6 +168,7 @@ impl TunnelRelay {
             self.to_target.drain(..n);
             progress |= n > 0;
         }
+
         if self.from_target.is_empty()
             && let Some(n) = none_if_would_block(self.channel.read(&mut buffer))?
         {
@@ -174,6 +178,7 @@ impl TunnelRelay {
             self.from_target.extend(buffer.get(..n).unwrap_or_default());
             progress |= n > 0;
         }
+
         if !self.from_target.is_empty()
             && let Some(n) =
                 none_if_would_block(self.local.write(self.from_target.make_contiguous()))?
@@ -198,6 +203,7 @@ impl TunnelRelay {
                 BlockDirections::Outbound | BlockDirections::Both
             ),
         );
+
         let mut fds = [
             PollFd::new(&self.local, local),
             PollFd::from_borrowed_fd(self.socket.as_fd(), remote),
@@ -260,6 +266,7 @@ mod tests {
         );
         assert_eq!(parts("one,two:5"), (None, "two".into(), Some(5), Some("one".into())));
         assert_eq!(resolve_last_hop("gate").unwrap().password, None);
+
         for wrong in ["@gate", "gate:x", "gate:0", "a,", "[fd00::1]x"] {
             assert!(
                 matches!(resolve_last_hop(wrong), Err(RemoteError::Settings { .. })),

@@ -67,6 +67,7 @@ pub(super) fn prefer_known_key_types(
     if let (true, Some(plain)) = (entries.is_empty(), &plain) {
         entries = read_entries_for(session, settings, plain)?;
     }
+
     let failed = |e: ssh2::Error| {
         settings_error(settings, format!("host key algorithms: {}", ssh_error_message(&e)))
     };
@@ -74,9 +75,11 @@ pub(super) fn prefer_known_key_types(
     let known = |algorithm: &str| {
         entries.iter().any(|e| !e.revoked && key_type_for_algorithm(algorithm) == e.key_type)
     };
+
     // A certificate would be mistaken for the key, and it changes with each renewal.
     let mut preferred: Vec<&str> =
         supported.iter().copied().filter(|a| !a.contains("-cert-")).collect();
+
     // SHA-1 signatures come last, for servers that support nothing better.
     preferred.sort_by_key(|a| (!known(a), a.starts_with("ssh-rsa")));
     session.method_pref(MethodType::HostKey, &preferred.join(",")).map_err(failed)
@@ -109,6 +112,7 @@ pub(super) fn verify_host_key(
         );
         settings_error(settings, reason)
     };
+
     for file in &settings.revocation_files {
         let unreadable_error = |cause| {
             settings_error(
@@ -125,6 +129,7 @@ pub(super) fn verify_host_key(
             return Err(revoked_error(file));
         }
     }
+
     let mut key_match = match_host_key(session, settings, &key)?;
     if key_match == HostKeyMatch::Unknown && (accept_new || settings.accepts_new_keys) {
         key_match = if settings.skips_recording_keys {
@@ -133,6 +138,7 @@ pub(super) fn verify_host_key(
             record_host_key(session, settings, &key)?
         };
     }
+
     let node = settings.node.clone();
     // The name by which `ssh-keygen -R` finds the known key.
     let known_as =
@@ -174,14 +180,17 @@ fn match_host_key(
     if let Some(entry) = primary.iter().chain(&plain).find(|e| e.revoked && e.key == key) {
         return Ok(HostKeyMatch::Revoked(entry.file.clone()));
     }
+
     let holds = |entries: &[KnownHostsEntry]| entries.iter().any(|e| !e.revoked && e.key == key);
     if holds(&primary) {
         return Ok(HostKeyMatch::Known);
     }
+
     let presented_type = key_type_of_blob(key).unwrap_or_default();
     if let Some(entry) = primary.iter().find(|e| !e.revoked && e.key_type == presented_type) {
         return Ok(HostKeyMatch::Changed(entry.file.clone()));
     }
+
     // A key of another type is never accepted automatically. Otherwise an attacker would only have
     // to present such a key.
     if let Some(entry) = primary.iter().find(|e| !e.revoked) {
@@ -279,6 +288,7 @@ fn record_host_key(
     if let Some(directory) = path.parent().filter(|d| !d.exists()) {
         DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
     }
+
     let mut file = OpenOptions::new()
         .read(true)
         .append(true)
@@ -287,10 +297,12 @@ fn record_host_key(
         .open(path)
         .map_err(failed)?;
     flock(&file, FlockOperation::LockExclusive).map_err(|e| failed(e.into()))?;
+
     let key_match = match_host_key(session, settings, key)?;
     if key_match != HostKeyMatch::Unknown {
         return Ok(key_match);
     }
+
     let kind = key_type_of_blob(key).ok_or_else(|| {
         settings_error(settings, format!("{} sent an invalid host key", settings.address()))
     })?;
@@ -375,6 +387,7 @@ mod tests {
                 "{hosts}"
             );
         }
+
         for hosts in ["node10", "*,!node1", "[node1]:2222", "|1|bad|bad", "# node1"] {
             assert_eq!(
                 match_against_file(

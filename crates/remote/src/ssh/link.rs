@@ -192,6 +192,7 @@ impl SshLink {
             }
             thread::sleep(pause);
         }
+
         let reason = "sshd refuses another session on this connection; mfsctl needs two at once \
                       (MaxSessions in its sshd_config)";
         Err(RemoteError::Settings { node: self.node.clone(), reason: reason.to_owned() })
@@ -294,11 +295,13 @@ impl SshLink {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(e) => return Err(self.mark_lost(format!("poll: {e}"))),
         }
+
         let events = fds.first().map_or(PollFlags::empty(), PollFd::revents);
         if events.contains(PollFlags::IN) {
             self.unanswered_since = None;
             self.has_answered = true;
         }
+
         // Data that arrived before the error must be read first. Without a running command, nothing
         // would read it.
         let end = PollFlags::ERR | PollFlags::NVAL;
@@ -428,6 +431,7 @@ impl HeldCommand {
                 }
             }
         }
+
         if self.channel.eof() {
             let output =
                 String::from_utf8_lossy(self.output_tail.make_contiguous()).trim().to_owned();
@@ -435,12 +439,14 @@ impl HeldCommand {
             self.end_reason = Some(format!("the background command ended{output}"));
             return Ok(());
         }
+
         if self.last_heartbeat.elapsed() >= interval {
             self.last_heartbeat = Instant::now();
             if self.outgoing.is_empty() {
                 self.outgoing.extend(b"alive\n");
             }
         }
+
         while !self.outgoing.is_empty() {
             match self.channel.write(self.outgoing.make_contiguous()) {
                 Ok(n) => drop(self.outgoing.drain(..n)),

@@ -118,6 +118,7 @@ impl OutputReader {
             output.extend_from_slice(bytes);
             return;
         }
+
         let from = self.greeting.len().saturating_sub(self.marker.len());
         self.greeting.extend_from_slice(bytes);
         let found = self
@@ -128,6 +129,7 @@ impl OutputReader {
             output.extend(self.greeting.drain(from + at..).skip(self.marker.len()));
             self.saw_marker = true;
         }
+
         let over = self.greeting.len().saturating_sub(MAX_GREETING_LENGTH);
         self.greeting.drain(..over);
     }
@@ -168,6 +170,7 @@ fn encode_portable_command_line(script: &str) -> String {
             length += 5;
         }
     }
+
     line.push('\'');
     line
 }
@@ -207,6 +210,7 @@ mod tests {
                 "{at}"
             );
         }
+
         let (command_output, reader) =
             feed_pieces(&markers, &[&[b'x'; 3 * MAX_GREETING_LENGTH], b"end"]);
         assert!(

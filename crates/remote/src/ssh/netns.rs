@@ -49,6 +49,7 @@ impl BindSource {
                 format!("no source address for connecting to {}", destination.ip()),
             )
         })?;
+
         let family = if destination.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let socket = net::socket_with(
             family,
@@ -71,10 +72,12 @@ fn interface_addresses(name: &str, destination: &SocketAddr) -> io::Result<Vec<S
     if !output.success() {
         return Err(io::Error::other(output.stderr_text().trim().to_owned()));
     }
+
     let mut addresses = parse_ip_addr_output(&output.stdout_text());
     addresses.sort_by_key(|ip| {
         ip.is_loopback() || matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
     });
+
     // A link-local address is valid only with its scope id, which is copied from the destination.
     let to_source_address = |ip: IpAddr| {
         let mut from = *destination;
@@ -134,6 +137,7 @@ pub(super) fn dial_host(
     spawned.map_err(|e| {
         unreachable_error(settings, format!("cannot start the connection thread: {e}"))
     })?;
+
     // The helper thread enforces the timeout itself, except while the resolver hangs.
     let outcome = receive.recv_timeout(timeout + Duration::from_millis(500));
     let stream = outcome.unwrap_or_else(|_| {
@@ -167,6 +171,7 @@ fn resolve_and_connect(
             )
         })?;
     }
+
     let unknown = |e: io::Error| {
         unreachable_error(settings, format!("cannot find the address of {}: {e}", settings.host))
     };
@@ -192,6 +197,7 @@ fn resolve_and_connect(
                     continue;
                 }
             };
+
         tried = true;
         failure = match outcome {
             Ok(stream) => return Ok(stream),

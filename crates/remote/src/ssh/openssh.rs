@@ -75,6 +75,7 @@ pub(super) fn parse_openssh_config(text: &str) -> HostConfig {
         // ssh has already validated what it prints.
         let _ = config.set(keyword, &values);
     }
+
     if is_default_key_list(config.get_all("identityfile")) {
         config.values.remove("identityfile");
     }
@@ -97,6 +98,7 @@ mod tests {
                     userknownhostsfile /a /b\n\
                     proxycommand nc %h %p\n\
                     unknown thing\n";
+
         let config = parse_openssh_config(text);
         for (keyword, value) in [
             ("user", "me"),

@@ -250,11 +250,13 @@ impl SecretSearch<'_> {
         if history.prompt_unanswered {
             return None;
         }
+
         let first = !std::mem::replace(&mut history.has_prompted, true);
         let node_history = history.nodes.entry(self.node.to_owned()).or_default();
         if node_history.prompt_count == MAX_PROMPTS_PER_NODE {
             return None;
         }
+
         node_history.prompt_count += 1;
         let again = if node_history.prompt_count > 1 && !node_history.rejected.is_empty() {
             "wrong, try again: "
@@ -262,6 +264,7 @@ impl SecretSearch<'_> {
             ""
         };
         drop(history);
+
         let place = if first || self.node.is_empty() {
             String::new()
         } else {
@@ -387,6 +390,7 @@ mod tests {
             Ok(SecretOutcome::Rejected)
         ));
         assert_eq!(lock_ignoring_poison(&prompt.1).len(), 3);
+
         let (nobody, prompt) = scripted_secret_cache(&[]);
         assert!(matches!(
             nobody.find_secret("key", "", accept_only_right),
@@ -413,6 +417,7 @@ mod tests {
             );
             search.save_for_next_connection();
         }
+
         assert!(matches!(
             cache.find_secret("password", "n1", accept_only_right),
             Ok(SecretOutcome::Accepted(()))
@@ -432,11 +437,13 @@ mod tests {
             assert!(matches!(outcome, Ok(SecretOutcome::Accepted(()))), "{node}: {tries:?}");
             tries
         };
+
         assert_eq!(
             (login("n1", "one"), login("n2", "one")),
             (vec!["one".to_owned()], vec!["one".to_owned()])
         );
         assert_eq!(login("n3", "two"), ["one", "typo", "two"]);
+
         // A node that shares the second password causes no prompt, and each node keeps its own
         // password.
         assert_eq!(
@@ -444,6 +451,7 @@ mod tests {
             (vec!["two".to_owned()], vec!["one".to_owned()])
         );
         assert_eq!(login("n5", "three"), ["two", "one", "three"]);
+
         let questions =
             ["password", "password on n3", "wrong, try again: password on n3", "password on n5"];
         assert_eq!(*lock_ignoring_poison(&prompt.1), questions);

@@ -34,6 +34,7 @@ impl ProxyProcess {
         let shell = std::env::var_os("SHELL")
             .filter(|shell| !shell.is_empty())
             .unwrap_or_else(|| "/bin/sh".into());
+
         // In its own process group, the program does not receive Ctrl-C, so mfsctl can finish what
         // it has started. In its own session too, a program that prompts on the terminal fails with
         // a message instead of being stopped silently.
@@ -44,10 +45,12 @@ impl ProxyProcess {
             .stdin(OwnedFd::from(far.try_clone().map_err(failed)?))
             .stdout(OwnedFd::from(far))
             .stderr(Stdio::piped());
+
         let mut child = command.spawn().map_err(failed)?;
         // The command holds the far end of the socket pair, and the connection ends only when all
         // copies of it are closed.
         drop(command);
+
         let (send, receive) = mpsc::channel();
         let watch = move || {
             let mut captured = Vec::new();

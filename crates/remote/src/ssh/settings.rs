@@ -100,6 +100,7 @@ impl ResolvedSshSettings {
         let invalid = |reason: String| RemoteError::Settings { node: target.name.clone(), reason };
         let home = home_dir(options);
         let account = current_account();
+
         // `ssh` reads only the account's own home directory.
         let uses_default_paths = options.system_dir == Path::new("/etc/ssh")
             && account.as_ref().is_none_or(|(_, at)| *at == home);
@@ -118,6 +119,7 @@ impl ResolvedSshSettings {
                 }
             }
         };
+
         let local_user = account
             .map(|(name, _)| name)
             .or_else(|| std::env::var("USER").ok())
@@ -153,6 +155,7 @@ impl ResolvedSshSettings {
             local_user,
             key_name: &target.host,
         };
+
         let host = host_config
             .get_first("hostname")
             .map_or_else(|| target.host.clone(), |name| tokens.expand(&name));
@@ -165,6 +168,7 @@ impl ResolvedSshSettings {
         {
             return Err(invalid("the host or user name is empty or invalid".to_owned()));
         }
+
         tokens.host = &host;
         tokens.key_name = &key_name;
         let path = |text: &String| expand_tilde(&tokens.expand(text), home);
@@ -186,6 +190,7 @@ impl ResolvedSshSettings {
             }
             (None, files) => files.iter().map(path).collect(),
         };
+
         let system_files = match (&target.known_hosts, host_config.get_all("globalknownhostsfile"))
         {
             (Some(_), _) => Vec::new(),
@@ -206,6 +211,7 @@ impl ResolvedSshSettings {
             .map(path)
             .filter(|file| !is_disabled_path(file))
             .collect();
+
         let agent = match host_config.get_first("identityagent").as_deref() {
             Some("none") => None,
             None | Some("SSH_AUTH_SOCK") => options.agent.clone(),
@@ -215,6 +221,7 @@ impl ResolvedSshSettings {
                 None => Some(path(&socket.to_owned())),
             },
         };
+
         let is_set = |value: &String| !value.eq_ignore_ascii_case("none") && !value.is_empty();
         let proxy = Some(host_config.get_all("proxycommand").join(" "))
             .filter(|line| target.jump.is_none() && is_set(line))
@@ -314,6 +321,7 @@ mod tests {
             (vec!["/k/n1.example-conf".into()], Some("gate"))
         );
         assert_eq!(settings.known_hosts.first().unwrap(), Path::new("/kh"));
+
         let full = ConnectionTarget {
             user: Some("root".into()),
             port: Some(22),
@@ -343,6 +351,7 @@ mod tests {
             host: "n1".into(),
             ..ConnectionTarget::default()
         };
+
         for text in [
             "",
             "Host *\n SendEnv LANG\n GSSAPIAuthentication yes\nKexAlgorithms curve25519-sha256\n",
@@ -369,11 +378,13 @@ mod tests {
                 .args(["-l", "me", "--", "n1"])
                 .output()
                 .unwrap();
+
             let mut from_openssh =
                 openssh::parse_openssh_config(&String::from_utf8(output.stdout).unwrap());
             // `-l` overrides the file. It is passed only in place of the name of the user who runs
             // the test.
             from_openssh.values.insert("user".to_owned(), read.get_all("user").to_vec());
+
             let both = [read, from_openssh].map(|found| {
                 let s =
                     ResolvedSshSettings::from_config(found, &target, &options, &account_home, "me")
@@ -388,6 +399,7 @@ mod tests {
                     s.proxy_command,
                     s.bind_source,
                 );
+
                 (
                     ways,
                     s.identities,
@@ -402,6 +414,7 @@ mod tests {
             });
             assert_eq!(both[0], both[1], "{text}");
         }
+
         let doubtful = || {
             config::read_host_config("n1", home.path(), home.path()).unwrap().may_differ_from_ssh
         };
@@ -416,6 +429,7 @@ mod tests {
             fs::write(&file, text).unwrap();
             assert!(doubtful(), "{text}");
         }
+
         fs::write(&file, "").unwrap();
         assert!(!doubtful());
         fs::remove_file(home.path().join("ssh_config")).unwrap();
@@ -437,6 +451,7 @@ mod tests {
             .unwrap()
             .identities
         };
+
         assert_eq!(keys("gate", &["/node"]), ["/node", "/gate"].map(PathBuf::from));
         assert_eq!(
             keys("other", &["/node"]),

@@ -131,6 +131,7 @@ impl RootAccess {
         let mut command: Vec<&str> =
             limit.iter().flat_map(|limit| ["timeout", "-k", "5", limit]).collect();
         command.extend(argv.iter().map(String::as_str));
+
         let wrapper = if timeout_seconds.is_some() {
             markers.script_with_exit_marker()
         } else {
@@ -142,6 +143,7 @@ impl RootAccess {
             // `LC_ALL=C` makes sudo print the English messages that this module matches.
             format!("LC_ALL=C; export LC_ALL; exec {}", shell::shell_join(&line.concat()))
         };
+
         let script = match self {
             Self::RootLogin => login_shell::script_with_arguments(&wrapper, &command),
             Self::PasswordlessSudo => sudo(&["-n"], &wrapper),
@@ -205,12 +207,14 @@ mod tests {
                 .unwrap()
         };
         assert!(try_with("/usr/bin:/bin").status.success());
+
         let none = try_with("/nowhere");
         assert!(
             !none.status.success()
                 && parse_sudo_refusal(&String::from_utf8_lossy(&none.stderr))
                     == Some(SudoFailure::NoExec)
         );
+
         let quoted = format!(
             "Sorry, user x is not allowed to execute '/bin/sh -c {EXEC_TEST_SCRIPT}' as root on \
              y.\n"
@@ -228,6 +232,7 @@ mod tests {
             parse_root_access_probe("free\n", "sudo: unable to resolve host x\n")
                 == Ok(Some(RootAccess::PasswordlessSudo))
         );
+
         for asks in
             ["sudo: a password is required\n", "sudo: interactive authentication is required\n"]
         {
@@ -245,6 +250,7 @@ mod tests {
                 "{reason}"
             );
         }
+
         let wrong = "Sorry, try again.\nsudo: no password was provided\n";
         assert!(
             parse_sudo_refusal(wrong).is_none()

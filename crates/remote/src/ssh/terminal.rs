@@ -65,10 +65,12 @@ pub(super) fn run_interactive_session(
             channel.request_pty(&term, None, Some((reported_size.0, reported_size.1, 0, 0)))
         })?;
     }
+
     link.complete_or_mark_lost("starting a shell", |_| match command {
         None => channel.shell(),
         Some(line) => channel.exec(line),
     })?;
+
     let raw =
         if interactive { Some(RawModeGuard::enable().map_err(terminal_error)?) } else { None };
     let mut input = InputForwarder { pending: Vec::new(), is_stdin_open: true, eof_sent: false };
@@ -86,6 +88,7 @@ pub(super) fn run_interactive_session(
         // Input is also read during endless output, because it may contain Ctrl-C.
         input.wait_and_read(link, if moved { Duration::ZERO } else { POLL_INTERVAL })?;
     }
+
     drop(raw);
     link.close_and_read_exit(&mut channel)
 }
@@ -153,11 +156,13 @@ impl InputForwarder {
         let socket = link.socket();
         let stdin = io::stdin();
         let mut fds = vec![PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN)];
+
         // More input is read only after the node has accepted the pending input.
         let wants_input = self.is_stdin_open && self.pending.is_empty();
         if wants_input {
             fds.push(PollFd::from_borrowed_fd(stdin.as_fd(), PollFlags::IN));
         }
+
         let _ = poll(&mut fds, Timespec::try_from(timeout).ok().as_ref());
         if wants_input && fds.get(1).is_some_and(|fd| !fd.revents().is_empty()) {
             // This bypasses the buffer of std, whose content a later poll would not see.

@@ -110,6 +110,7 @@ impl SshTransport {
             Some(whole_seconds(request.timeout)),
             &request.stdin,
         );
+
         let channel = self.link.start_command(&line)?;
         let deadline = Instant::now() + Duration::from_secs(whole_seconds(request.timeout));
         Ok(RunningCommand {
@@ -153,6 +154,7 @@ impl SshTransport {
                     limit,
                 });
             }
+
             if channel.eof() {
                 break;
             }
@@ -160,6 +162,7 @@ impl SshTransport {
             if progress || state.stdout_reader.saw_marker || state.stderr_reader.saw_marker {
                 start_deadline = now + COMMAND_START_TIMEOUT;
             }
+
             let stopped = stop_deadline.is_some_and(|deadline| now >= deadline);
             if stopped || now >= local_deadline.min(start_deadline) {
                 // If the channel does not even close, the link is marked as lost. The result of
@@ -171,6 +174,7 @@ impl SshTransport {
                     false => Err(self.timeout_error(request, state.stdout)),
                 };
             }
+
             if !progress {
                 self.link.wait(if sink.is_some() {
                     now + STREAM_POLL_INTERVAL
@@ -179,10 +183,12 @@ impl SshTransport {
                 })?;
             }
         }
+
         if stop_deadline.is_some() {
             self.link.close_and_read_exit(&mut channel)?;
             return Ok(None);
         }
+
         let exit = self.read_exit_status(&mut channel, &mut state)?;
         self.detect_remote_timeout(
             request,
@@ -233,6 +239,7 @@ impl SshTransport {
         let lines: Vec<&str> = output.lines().collect();
         let output = lines[lines.len().saturating_sub(3)..].join("; ");
         let node = self.link.node.clone();
+
         match self.root_access {
             RootAccess::RootLogin => RemoteError::Shell { node, output },
             // The shell works, because it has run the sudo probe. The result of that probe may have
@@ -271,6 +278,7 @@ impl SshTransport {
                 command_io.stdout.drain(..=end);
                 return Ok((channel, line, command_io));
             }
+
             if channel.eof() {
                 let exit = self.link.close_and_read_exit(&mut channel)?;
                 if !command_io.stdout_reader.saw_marker {
@@ -281,6 +289,7 @@ impl SshTransport {
                     format!("the background command ended immediately ({exit:?}): {stderr}");
                 return Err(RemoteError::Lost { node: self.link.node.clone(), reason });
             }
+
             if Instant::now() >= deadline {
                 let _ = self.link.complete_or_mark_lost("closing a channel", |_| channel.close());
                 return Err(self.timeout_error(request, Vec::new()));
@@ -319,6 +328,7 @@ impl SshTransport {
             }
             outcome => outcome?,
         };
+
         let stream = TcpChannel {
             link: &mut self.link,
             channel,
@@ -573,6 +583,7 @@ impl CommandIo {
                 Err(e) => return Err(link.mark_lost(ssh_error_message(&e))),
             }
         }
+
         let mut buffer = [0; BUFFER_SIZE];
         for (stream, reader, into) in [
             (0, &mut self.stdout_reader, &mut self.stdout),

@@ -113,6 +113,7 @@ impl NodeRemoval<'_> {
                     .fold(unfinished_error(operation, &message), Error::hint)
                     .hint(self.cancel_hint()));
             }
+
             let drain = self.drain_progress(&snapshot)?;
             let (note, fraction) = match drain {
                 DrainProgress::Remaining(remaining) => {
@@ -133,10 +134,12 @@ impl NodeRemoval<'_> {
                 ),
                 DrainProgress::Unmarked => (self.describe_unknown_progress(&snapshot), 0.0),
             };
+
             drained_polls = if drain == DrainProgress::Done { drained_polls + 1 } else { 0 };
             if drained_polls >= REQUIRED_DRAINED_POLLS {
                 return Ok(());
             }
+
             operation.monitor.show_progress(
                 &self.node.name,
                 &format!("move the data of {}", self.display_name()),
@@ -312,6 +315,7 @@ mod tests {
             is_jump_host: false,
         };
         fake.host("node3").set_down(Some(refusal));
+
         let mut operation = fake_operation(&fake);
         // Without this interrupt, a failing test would wait for most of an hour.
         let interrupt = operation.interrupt.clone();
@@ -319,12 +323,14 @@ mod tests {
             thread::sleep(Duration::from_secs(20));
             interrupt.request();
         });
+
         let error = removal_of("node3").poll_until_drained(&mut operation).unwrap_err();
         assert!(
             error.kind == ErrorKind::Incomplete && error.message().contains("login as ann refused"),
             "{error}"
         );
         assert!(error.hints.iter().any(|hint| hint.contains("`ssh-add FILE`")), "{error}");
+
         let contacted = operation
             .cluster
             .nodes
@@ -345,16 +351,19 @@ mod tests {
             removal.describe_unknown_progress(&snapshot),
             "the chunkserver is reading the removal mark"
         );
+
         snapshot.report.master_report_mut().chunkservers[0].connected = false;
         assert_eq!(
             removal.describe_unknown_progress(&snapshot),
             "its chunkserver is not connected to the master"
         );
+
         snapshot.report.master = MasterQueryResult::silent("no route");
         assert_eq!(
             removal.describe_unknown_progress(&snapshot),
             "the master does not answer: no route"
         );
+
         snapshot.report.node_mut("node3").unreachable_reason = Some("connection lost".to_owned());
         assert_eq!(
             removal.describe_unknown_progress(&snapshot),
@@ -369,6 +378,7 @@ mod tests {
             (drain_stall_timeout(None), drain_stall_timeout(Some(&master_report))),
             (MIN_DRAIN_STALL_TIMEOUT, MIN_DRAIN_STALL_TIMEOUT)
         );
+
         master_report.optional_stats.chunk_loop = None;
         master_report.chunks.all.stable = 2_000_000_000;
         assert_eq!(
@@ -376,6 +386,7 @@ mod tests {
             Duration::from_secs(60_000),
             "it has just started"
         );
+
         let mut timeout_for_loop = |seconds: u32| {
             let started = Some(1_795_000_000);
             let ended = Some(1_795_000_000 + seconds);

@@ -124,6 +124,7 @@ impl NodeRemoval<'_> {
             return Err(Error::refused(format!("{name} cannot be reached: {reason}"))
                 .hint(unreachable_node_hint(self.node)));
         }
+
         let check_context = self.check_context(snapshot);
         if check_context.chunkserver().is_some_and(|s| s.connected) {
             return Err(Error::refused(format!(
@@ -133,6 +134,7 @@ impl NodeRemoval<'_> {
                 "fix the connection to the node: its data must move elsewhere before it is removed",
             ));
         }
+
         let preflight = removal::run_removal_checks(&check_context);
         let preflight: Vec<CheckResult> =
             preflight.into_iter().filter(|g| g.name != CheckName::SpaceElsewhere).collect();
@@ -148,11 +150,13 @@ impl NodeRemoval<'_> {
             ));
             return Ok(());
         }
+
         operation.confirm(
             self.request.change.yes,
             &format!("{name} is offline ({reason}): remove it from the master's list"),
         )?;
         operation.journal_start()?;
+
         let outcome = self.wait_until_unlisted(operation);
         operation.journal_end_as(operation.run_result(outcome.is_ok()), &self.results);
         outcome?;

@@ -91,6 +91,7 @@ impl PollerPool {
                     &thread_sender,
                 )
             };
+
             if let Err(error) =
                 thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}")).spawn(work)
             {
@@ -147,6 +148,7 @@ fn poll_node_until_shutdown(
         let (view, master_reply) =
             result.unwrap_or_else(|_| (Err("internal error: asking it panicked".to_owned()), None));
         let failed = view.is_err();
+
         if failed {
             slot.close();
         }
@@ -155,6 +157,7 @@ fn poll_node_until_shutdown(
         if sender.send(DashboardMessage::PollFinished(Box::new(observation))).is_err() {
             return;
         }
+
         let pause = if failed { pool.interval.max(MIN_RETRY_INTERVAL) } else { pool.interval };
         if !wait_for_next_poll(pool, &mut slot, started_at + pause, refresh_count) {
             return;
@@ -333,12 +336,14 @@ mod tests {
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60)).unwrap();
         let pool = PollerPool::new(1, 1);
         pool.lock_control().master_responded_at = Some(long_ago);
+
         let node = |name: &str| cluster.node(name).unwrap();
         assert!(
             try_become_fallback_poller(&pool, node("node3"))
                 && !try_become_fallback_poller(&pool, node("node4"))
                 && try_become_fallback_poller(&pool, node("node3"))
         );
+
         // The fallback poller has been silent for too long, so another node replaces it.
         pool.lock_control().fallback_poller = Some(("node3".to_owned(), long_ago));
         assert!(try_become_fallback_poller(&pool, node("node4")));

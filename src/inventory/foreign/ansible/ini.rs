@@ -37,6 +37,7 @@ pub fn parse_ini(text: &str) -> AnsibleInventory {
             inventory.add_group(group, None, AnsibleVariables::new(), number);
             continue;
         }
+
         match (kind, parse_assignment(line)) {
             ("children", _) if is_group_name(uncommented) => {
                 referenced.push((uncommented, number));
@@ -57,6 +58,7 @@ pub fn parse_ini(text: &str) -> AnsibleInventory {
             },
         }
     }
+
     if let Some((group, number)) =
         referenced.into_iter().find(|(group, _)| !declared.contains(group))
     {
@@ -92,6 +94,7 @@ fn parse_assignment(text: &str) -> Option<(String, String)> {
     let literal =
         quoted.or(number).filter(|(_, rest)| rest.is_empty() || rest.trim_start().starts_with('#'));
     let value = literal.map_or(value, |(text, _)| text);
+
     // Python's escape sequences are not evaluated here, so such a value is unknown.
     Some((
         name.trim().to_owned(),
@@ -122,6 +125,7 @@ fn split_words(line: &str) -> Option<Vec<String>> {
             _ => word.get_or_insert_default().push(character),
         }
     }
+
     words.extend(word);
     quote.is_none().then_some(words)
 }

@@ -109,6 +109,7 @@ impl AnsibleInventory {
             return;
         }
         variables.retain(|name, _| name.starts_with(VARIABLE_PREFIX));
+
         let (names, port) = match expand_host_pattern(pattern, line) {
             Ok(expanded) => expanded,
             Err(error) => {
@@ -120,12 +121,14 @@ impl AnsibleInventory {
                 return self.report(error);
             }
         };
+
         if !self.reserve(
             names.len() * (BYTES_PER_ENTRY + group.len() + size_of_variables(&variables)),
             line,
         ) {
             return;
         }
+
         for name in names {
             // Ansible takes the port of a pattern only where a host appears first.
             let port = port.map(|port| ("ansible_port".to_owned(), port.to_string()));
@@ -136,6 +139,7 @@ impl AnsibleInventory {
             host.parents.extend((!matches!(group, "all" | "ungrouped")).then(|| group.to_owned()));
             host.variables.extend(variables.clone());
         }
+
         if self.hosts.len() > MAX_MACHINES {
             self.report(ImportError::too_many_machines(line));
         }
@@ -182,6 +186,7 @@ impl AnsibleInventory {
                     .unwrap_or(1_i64)
             };
             groups.sort_by_key(|(name, group)| (depths.get(name.as_str()), priority(group), *name));
+
             let of_groups = groups
                 .iter()
                 .map(|(_, group)| &group.variables)
@@ -193,6 +198,7 @@ impl AnsibleInventory {
                 .sum::<usize>();
             expanded_bytes += layers.clone().map(size_of_variables).sum::<usize>();
             ensure_within_limit(expanded_bytes, 0)?;
+
             let mut variables = AnsibleVariables::new();
             layers.for_each(|layer| variables.extend(layer.clone()));
             variables.remove(PRIORITY_VARIABLE);
@@ -252,6 +258,7 @@ impl AnsibleInventory {
             group.parents.iter().for_each(|parent| children.entry(parent).or_default().push(name));
             open_parents.insert(name.as_str(), group.parents.len());
         }
+
         let mut level: Vec<&str> =
             open_parents.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect();
         let mut depths = BTreeMap::new();
@@ -268,6 +275,7 @@ impl AnsibleInventory {
             }
             depth += 1;
         }
+
         match self.groups.keys().find(|name| !depths.contains_key(name.as_str())) {
             Some(name) => Err(ImportError::new(
                 0,

@@ -27,6 +27,7 @@ pub fn expand_host_pattern(
     if pattern.parse::<std::net::Ipv6Addr>().is_ok() {
         return Ok((vec![pattern.to_owned()], None));
     }
+
     let with_port =
         pattern.rsplit_once(':').and_then(|(hosts, port)| Some((hosts, Some(port.parse().ok()?))));
     let (mut rest, port) = with_port.unwrap_or((pattern, None));
@@ -43,6 +44,7 @@ pub fn expand_host_pattern(
             .collect();
         rest = after;
     }
+
     names.iter_mut().for_each(|name| name.push_str(rest));
     let is_host = |name: &String| {
         name.contains(char::is_alphanumeric)

@@ -32,6 +32,7 @@ pub fn parse_variables_file(text: &str) -> Result<AnsibleVariables, ImportError>
     }
     let mut diagnostics = DiagnosticCollector::new(vec![String::new()]);
     let tree = tree::parse_yaml(text, 0, &mut diagnostics);
+
     // In a file that could be parsed, a duplicate key or an unknown tag matters only in the line of
     // a login variable.
     let is_login_line = |line: usize| {

@@ -46,6 +46,7 @@ pub fn plan_keepalived_config(view: &StepView) -> Result<StepOutcome, StepRefusa
     let Some(write) = file::ensure_file(view, render_keepalived_config(view)?)? else {
         return Ok(StepOutcome::Unchanged("up to date".to_owned()));
     };
+
     let prepare =
         HostAction::run("create the HA agent's directories", [ha_layout::HA_SCRIPT, "prepare"]);
     let check = HostAction::run(
@@ -70,6 +71,7 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
     let unit = view.facts.units.get(ha_layout::KEEPALIVED_UNIT);
     let runs = unit.is_active()
         || view.facts.moosefs.process_blocking_unit(ha_layout::KEEPALIVED_UNIT, &unit).is_some();
+
     // On a node that mfsctl has provisioned before, such a file is a mistake, which the step
     // corrects.
     let was_provisioned = view.facts.files.content(ha_layout::HA_CONF).is_some();
@@ -80,6 +82,7 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
     {
         return None;
     }
+
     let text = view.facts.files.content(ha_layout::KEEPALIVED_CONF)?;
     let vip = view.cluster.vip.address;
     let name = &view.node.name;
@@ -99,6 +102,7 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
             ),
         });
     }
+
     ha_config::parse_vrrp_instances(text).iter().any(|vrrp| vrrp.addresses.contains(&vip)).then(
         || {
             StepRefusal {
@@ -144,6 +148,7 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
             refuse(found, "correct the node's address, or set vip.interface in the inventory")
         })?,
     };
+
     check_vip_in_interface_network(view, &interface)?;
     // The SELinux policy of Enterprise Linux (keepalived.te) lets keepalived read none of mfsctl's
     // files, and call only scripts in its own directory.
@@ -155,12 +160,14 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
     } else {
         interface.as_str()
     };
+
     // Both masters use what the older keepalived supports, because they must also receive each
     // other's adverts while one is upgraded.
     let supports_short_adverts = |facts: &HostFacts| {
         facts.has_capability(&capability::SHORT_ADVERTS) && !facts.sends_bad_vrrp_checksums()
     };
     let peer_facts = view.peer_facts();
+
     // An unreachable peer still has the version of VRRP that both had, and will come back with it.
     let previous_config = view
         .facts
@@ -194,6 +201,7 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
         "peer_address": peer.address,
         "dummy": election_address(cluster),
     });
+
     let mut file = ManagedFile::new(
         ha_layout::KEEPALIVED_CONF,
         template::render_template("keepalived.conf", CONFIG_TEMPLATE, context)?,
@@ -218,6 +226,7 @@ fn check_vip_in_interface_network(view: &StepView, interface: &str) -> Result<()
     {
         return Ok(());
     }
+
     let configured_vips: Vec<Ipv4Addr> = view.master_facts().filter_map(configured_vip).collect();
     // A /31 or /32 has no room for the virtual IP. On hosts that take part in routing, it is on the
     // loopback interface.
@@ -227,6 +236,7 @@ fn check_vip_in_interface_network(view: &StepView, interface: &str) -> Result<()
             && !configured_vips.contains(&found.address)
     };
     let mut networks: Vec<(&str, Ipv4Net)> = Vec::new();
+
     for found in view.facts.network.addresses.iter().filter(defines_network) {
         networks.extend(
             Ipv4Net::new(found.address, found.prefix)
@@ -234,6 +244,7 @@ fn check_vip_in_interface_network(view: &StepView, interface: &str) -> Result<()
                 .map(|network| (found.interface.as_str(), network.trunc())),
         );
     }
+
     let interfaces_for = |address: &Ipv4Addr| -> Vec<&str> {
         networks
             .iter()
@@ -243,11 +254,13 @@ fn check_vip_in_interface_network(view: &StepView, interface: &str) -> Result<()
     };
     let is_outside = |address: &Ipv4Addr| !interfaces_for(address).contains(&interface);
     let interface_network = networks.iter().find(|(device, _)| *device == interface);
+
     let Some((_, interface_network)) =
         interface_network.filter(|_| is_outside(&vip) && !configured_vips.iter().any(is_outside))
     else {
         return Ok(());
     };
+
     let alternative = interfaces_for(&vip).first().map_or_else(String::new, |device| {
         format!("; or, if it belongs on {device}, set vip.interface")
     });

@@ -47,6 +47,7 @@ pub fn plan_remove_old_vips(view: &StepView) -> StepOutcome {
             old.join(", ")
         ));
     }
+
     let remove = |old: Ipv4Addr| {
         let title = format!(
             "remove the old virtual IP {old}: its connections move to {vip} within about 15 s"
@@ -72,6 +73,7 @@ fn reason_to_keep_old_vips(view: &StepView, old_vips: &[Ipv4Addr]) -> Option<Str
     if !(view.facts.network.has_address(vip.address) && agent.addresses.contains(&vip.address)) {
         return Some(format!("{} is not assigned yet", vip.address));
     }
+
     let line = format!("{} {}", vip.address, vip.name);
     let has_new_entry = |node: &&Node| {
         let hosts = facts_of(view.state, &node.name)
@@ -85,9 +87,11 @@ fn reason_to_keep_old_vips(view: &StepView, old_vips: &[Ipv4Addr]) -> Option<Str
         .filter(|node| !has_new_entry(node))
         .map(|node| node.name.as_str())
         .collect();
+
     if !unaware.is_empty() {
         return Some(format!("the new virtual IP is not known to {}", unaware.join(", ")));
     }
+
     // A disconnected mount looks the master's name up again, but keeps using the port, or the
     // literal address, that it was mounted with.
     let is_stale_mount = |node: &Node, mount: &ClientMount| {
@@ -98,6 +102,7 @@ fn reason_to_keep_old_vips(view: &StepView, old_vips: &[Ipv4Addr]) -> Option<Str
             is_old_vip(host) || port.parse::<u16>().is_ok_and(|port| port != mount.port)
         })
     };
+
     let stale_nodes = cluster
         .nodes
         .iter()
@@ -109,6 +114,7 @@ fn reason_to_keep_old_vips(view: &StepView, old_vips: &[Ipv4Addr]) -> Option<Str
             stale_nodes.join(", ")
         ));
     }
+
     // Machines that are not in the inventory have not been given the new address.
     let has_address = |node: &Node, address| {
         facts_of(view.state, &node.name).is_some_and(|facts| facts.network.has_address(address))
@@ -149,6 +155,7 @@ mod tests {
             other => format!("{other:?}"),
         };
         assert_eq!(reason(&world), "this node has no old virtual IP");
+
         world.facts_mut("node1").ha_agent.addresses = vec![old, own];
         assert_eq!(reason(&world), "this node has no old virtual IP", "it is gone already");
         world.facts_mut("node1").network.addresses.push(InterfaceAddress {
@@ -157,6 +164,7 @@ mod tests {
             prefix: 24,
         });
         assert!(reason(&world).ends_with("172.16.0.47 is not assigned yet"), "{}", reason(&world));
+
         let vip = world.cluster.vip.address;
         world.add_vip("node1");
         world.facts_mut("node1").ha_agent.addresses.push(vip);
@@ -165,6 +173,7 @@ mod tests {
             "{}",
             reason(&world)
         );
+
         for node in world.cluster.nodes.clone() {
             world.set_file(
                 &node.name,
@@ -173,6 +182,7 @@ mod tests {
                 0o644,
             );
         }
+
         let outcome = world.plan("node1", plan_remove_old_vips);
         let [action] = planned_actions(&outcome) else { unreachable!("{outcome:?}") };
         assert!(
@@ -180,11 +190,13 @@ mod tests {
             "{}",
             action.title
         );
+
         for source in ["mfs#mfsmaster:9321", "mfs#172.16.0.46:9421"] {
             world.add_mount("node7", source, "/mnt/mfs", "fuse");
             assert!(reason(&world).ends_with("would hang on node7"), "{}", reason(&world));
             world.facts_mut("node7").mounts.mounted.clear();
         }
+
         world.add_mount("node7", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
         // These do not matter: a mount by name, connections to other addresses, and connections
         // from the master itself or from nodes.
@@ -193,12 +205,14 @@ mod tests {
         world.facts_mut("node1").ha_agent.connected =
             vec![(vip, stranger), (old, old), (old, client)];
         assert_eq!(planned_actions(&world.plan("node1", plan_remove_old_vips)).len(), 1);
+
         world.facts_mut("node1").ha_agent.connected.push((old, stranger));
         assert!(
             reason(&world).ends_with("not in the inventory use it: 172.16.0.99"),
             "{}",
             reason(&world)
         );
+
         world.state.insert("node8".to_owned(), Err("no route".to_owned()));
         assert!(reason(&world).ends_with("not known to node8"), "it would lose the master");
     }

@@ -44,6 +44,7 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
             fix: fix.to_owned(),
         });
     }
+
     let has_vip = facts.network.has_address(vip);
     let running = facts.units.get(ha_layout::MASTER_UNIT).is_active();
     let serves = has_vip
@@ -53,6 +54,7 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
     let needs_restart = view.pending_markers.contains(ha_layout::MASTER_RESTART_MARKER);
     let reload = view.pending_markers.contains(ha_layout::MASTER_RELOAD_MARKER);
     let mut actions = Vec::new();
+
     if !serves {
         let wait = wait_until_any_master_serves(view.cluster);
         // mfsmaster was not running at the survey, so it starts during this run, after its
@@ -67,6 +69,7 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
         }
         actions.push(wait);
     }
+
     if needs_restart {
         refuse_unrequested_upgrade(view, |new| {
             format!("`mfsctl upgrade masters --to {new}` backs up the metadata and continues")
@@ -102,6 +105,7 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
                 .clears_marker(ha_layout::MASTER_RELOAD_MARKER),
         );
     }
+
     // An mfsmaster that listens for chunkservers has loaded its metadata. If it does not listen for
     // clients, their port has changed, and it opens the new one only on a reload. So the reload
     // must come before the wait.
@@ -149,6 +153,7 @@ pub fn restart_stray_master_as_unit(view: &StepView) -> Option<HostAction> {
         process.pid,
         estimated_restart_seconds(view)
     );
+
     let unit_inactive =
         ["sh", "-c", r#"! systemctl -q is-active "$1""#, "mfsctl", ha_layout::MASTER_UNIT];
     let action = HostAction::run(title, [ha_layout::HA_SCRIPT, "restart-master"])

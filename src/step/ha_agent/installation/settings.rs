@@ -170,6 +170,7 @@ pub fn is_witness_unused(view: &StepView) -> bool {
     let is_listed = configured
         .iter()
         .any(|a| a.old_sets.iter().chain([&a.witnesses]).any(|list| !list.is_disjoint(&addresses)));
+
     // A witness whose address has changed is in none of the lists, yet it may have cast the
     // deciding vote.
     let is_settled = |facts: &&HostFacts| {
@@ -269,6 +270,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
             list.iter().cloned().collect::<Vec<_>>().join(" ")
         }
     };
+
     let witnesses: Vec<String> =
         voting_witnesses(view).map(|node| node.address.to_string()).collect();
     let old_sets: Vec<String> =
@@ -282,6 +284,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         .flat_map(|list| list.split(' '))
         .filter(|address| *address != EMPTY_WITNESS_SET)
         .collect();
+
     if all_addresses.len() > MAX_WITNESSES {
         return Err(StepRefusal {
             found: format!(
@@ -295,10 +298,12 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
                 .to_owned(),
         });
     }
+
     let secret = witness_secret::secret_for_master(view, !old_sets.is_empty());
     // Timeouts are rounded up to whole seconds, so that none becomes 0: `timeout 0` has no limit,
     // and a Primary that tries to get votes for 0 s fences itself at once.
     let seconds = |wait: Duration| wait.as_millis().div_ceil(1000);
+
     // Until the peer has a changed virtual IP, all nodes look for the service at the old one, so a
     // failover must bring up the old one.
     let earlier_vip = step::previous_vip_in_use(cluster, view.state)
@@ -309,9 +314,11 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         .content(ha_layout::HA_CONF)
         .filter(|_| earlier_vip.is_some())
         .unwrap_or_default();
+
     let current_or = |key: &str, new: String| {
         current_settings.lines().find_map(|line| line.strip_prefix(key)).map_or(new, str::to_owned)
     };
+
     // It must bring up the new one too, because the nodes get that one by one, before the standby's
     // settings are updated.
     let next_vip = earlier_vip.map_or_else(String::new, |_| {
@@ -351,6 +358,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "warm_standby": cluster.ha.warm_standby.as_str(),
         "group_commit": cluster.ha.group_commit.as_str(),
     });
+
     let content = template::render_template("mfs-ha.conf", CONFIG_TEMPLATE, context)?;
     Ok(ManagedFile::new(ha_layout::HA_CONF, content)
         .with_mode(0o600)

@@ -79,6 +79,7 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let facts = view.facts;
     let cluster = view.cluster;
     daemon::refusal_if_masked(view, ha_layout::KEEPALIVED_UNIT).map_or(Ok(()), Err)?;
+
     // During an adoption, an earlier step stops the existing keepalived, however it was started.
     let stopped_by_adoption =
         view.options.adopting && adoption::has_unmanaged_keepalived(view.facts);
@@ -88,6 +89,7 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         // Enabling DRBD's units also starts them.
         rollback::refuse_if_rolled_back(&view.node.name, facts)?;
     }
+
     actions.extend(enable_at_boot_action(cluster, facts));
     let needs_restart = |unit: &&str| {
         !facts.units.get(unit).is_active()
@@ -95,6 +97,7 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     };
     let to_restart: Vec<&str> =
         [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT].into_iter().filter(needs_restart).collect();
+
     // The HA agent learns a new client port here, before mfsmaster opens it. Until then it waits as
     // during a start, which counts as healthy. In the opposite order the old agent would miss the
     // old port, and the service would move.
@@ -106,11 +109,13 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         let argv = ["systemctl", "restart"].into_iter().chain(to_restart);
         actions.push(HostAction::run(format!("start the HA {}", unit_labels.join(" and ")), argv));
     }
+
     if view.pending_markers.contains(ha_layout::HA_RESTART_MARKER)
         && let Some(last) = actions.last_mut()
     {
         last.cleared_markers.push(ha_layout::HA_RESTART_MARKER.to_owned());
     }
+
     push_keepalived_actions(view, stopped_by_adoption, stop_stray, &mut actions);
     let requested_role = facts.ha_agent.requested_role.as_deref().unwrap_or("none yet");
     Ok(StepOutcome::from_actions(
@@ -166,6 +171,7 @@ fn enable_at_boot_action(cluster: &Cluster, facts: &HostFacts) -> Option<HostAct
         };
         return (!units.is_empty()).then(enable);
     }
+
     let drbd = [ha_layout::drbd_target_unit(cluster), ha_layout::drbd_lvchange_unit(cluster)];
     let argv = ["sh", "-c", ENABLE_UNITS_SCRIPT, "mfsctl"]
         .into_iter()
@@ -218,6 +224,7 @@ pub fn stop_stray_keepalived(view: &StepView) -> Result<Option<HostAction>, Step
     ) else {
         return Ok(None);
     };
+
     if is_primary(view.cluster, view.state, &view.node.name)
         && view.facts.moosefs.is_running("mfsmaster")
     {
@@ -258,6 +265,7 @@ fn push_keepalived_actions(
                 ACTIVE_VISIBLE_TIMEOUT,
             ));
         }
+
         actions.push(wait_until_healthy(!view.is_active()));
         actions.push(
             HostAction::run("start keepalived", ["systemctl", "start", ha_layout::KEEPALIVED_UNIT])
@@ -329,6 +337,7 @@ mod tests {
                 .success()
             };
             assert_eq!((passes(true), passes(false)), (is_resync, false), "{why}, {codes:?}");
+
             dir.write("health", "0\n");
             assert!(passes(true) && passes(false));
         }

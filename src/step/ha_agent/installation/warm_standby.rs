@@ -31,6 +31,7 @@ pub fn plan_warm_standby(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             ["systemctl", "enable", WARM_UNIT],
         ));
     }
+
     // The program exits on purpose after a change, and systemd starts it again two seconds later.
     let is_running = unit.is_active() || unit.active == "activating";
     if has_changed || !is_running {

@@ -72,6 +72,7 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     actions.extend(node_program::ensure_node_program(view)?);
     actions.extend(file::ensure_files(view, render_witness_files(view)?)?);
     annotate_downgrades(&mut actions);
+
     let has_old_secrets = !witness_secret::old_secrets_for_witness(view).is_empty();
     if let Some(action) = actions
         .iter_mut()
@@ -79,6 +80,7 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     {
         action.title.push_str(", with the old secret too, until both masters use the new one");
     }
+
     let unit = view.facts.units.get(ha_layout::WITNESS_SOCKET);
     let needs_restart = !unit.is_active()
         || view.pending_markers.contains(ha_layout::WITNESS_RESTART_MARKER)
@@ -111,6 +113,7 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         };
         actions.extend(needs_restart.then(restart));
     }
+
     let count = voting_witnesses(view).count();
     Ok(StepOutcome::from_actions(
         actions,
@@ -136,6 +139,7 @@ fn render_witness_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal
         "resource": shell_quote(&cluster.drbd.resource),
         "earlier": if exposed_secrets.is_empty() { String::new() } else { shell_quote(&exposed_secrets.join(" ")) },
     });
+
     let settings = ManagedFile::new(
         ha_layout::WITNESS_CONF,
         template::render_template("mfs-witness.conf", CONFIG_TEMPLATE, conf)?,

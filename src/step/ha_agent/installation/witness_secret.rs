@@ -84,6 +84,7 @@ pub fn old_secrets_for_witness(view: &StepView) -> Vec<Secret> {
     if both_masters_use(view, "WITNESS_SECRET", inventory_secret) {
         return Vec::new();
     }
+
     let used = view
         .master_facts()
         .filter_map(|facts| read_setting(facts, ha_layout::HA_CONF, "WITNESS_SECRET"));

@@ -165,6 +165,7 @@ mod tests {
                 &["no master holds its vote", ha_layout::HA_PROGRAM, ha_layout::WITNESS_SCRIPT],
             );
         }
+
         world.facts_mut("node3").witness.vote = StoredVote::Other;
         assert!(planned(&world).is_empty());
     }

@@ -103,6 +103,7 @@ fn disk_removal_actions(view: &StepView, disk: &ChunkDisk) -> Vec<HostAction> {
             Duration::from_secs(60),
         ));
     }
+
     if !should_delete_data(view) {
         return actions;
     }
@@ -118,6 +119,7 @@ fn disk_removal_actions(view: &StepView, disk: &ChunkDisk) -> Vec<HostAction> {
             .with_timeout(DELETE_CHUNKS_TIMEOUT),
         );
     }
+
     match (&disk.device, &disk.lvm) {
         // This also covers an earlier run that was interrupted after it had deleted the volume.
         (Some(device), Some((vg, lv)))
@@ -153,6 +155,7 @@ fn daemon_state_deletion_actions(view: &StepView) -> Vec<HostAction> {
             script_command(DELETE_DAEMON_STATE, &[dir]),
         )
     };
+
     let copies = view.node.has_role(NodeRole::Metalogger)
         && view.facts.moosefs.metalogger.metalogger_file_names().next().is_some();
     let has_server_id =
@@ -177,6 +180,7 @@ pub fn plan_remove_metadata_volume(view: &StepView) -> StepOutcome {
             storage.lv_path()
         ));
     }
+
     let owns_group = storage.layout != DiskLayout::ExistingVg;
     let action =
         volume_deletion_action(view, &storage.vg, &storage.lv, "drbd", owns_group, &storage.disk);
@@ -207,6 +211,7 @@ fn volume_deletion_action(
     if blocks.logical_volume(vg, lv).is_none() && !deletes_group && !is_incomplete {
         return None;
     }
+
     let partitioned = probe.is_some_and(|probe| !probe.partitions.is_empty());
     let path = probe.map_or(device, |probe| probe.path.as_str());
     let physical = if partitioned { disk::partition_path(path, 1) } else { path.to_owned() };
@@ -219,6 +224,7 @@ fn volume_deletion_action(
         ),
         (false, _) => format!("DELETE volume {vg}/{lv} with everything on it"),
     };
+
     let arguments = [vg, lv, content_type, if owns_group { "yes" } else { "no" }, &physical];
     Some(HostAction::run(
         title,

@@ -82,6 +82,7 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
     if !should_delete_data(view) && chunk_mounts::has_unmanaged_mount(view) {
         all.retain(|path| path != moosefs_layout::CHUNK_MOUNTS);
     }
+
     let is_file = |path: &str| facts.files.content(path).is_some();
     let signed = |path: &&String| {
         *path != storage::YUM_BASE
@@ -94,6 +95,7 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
             is_file(p) && !signed.contains(p) && is_unsigned_managed_file(cluster, facts, p)
         })
         .collect();
+
     let has_state = matches!(facts.files.get(PENDING_DIR), Some(FileFact::Directory(_)))
         || facts.ha_agent.planned_stop.is_some();
     let data: Vec<&str> =
@@ -101,16 +103,19 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
     if signed.is_empty() && named.is_empty() && !has_state && data.is_empty() {
         return StepOutcome::Unchanged("no mfsctl files remain".to_owned());
     }
+
     let mut arguments: Vec<&str> = signed.iter().map(|p| p.as_str()).collect();
     arguments.push("--");
     arguments.extend(all.iter().map(String::as_str).chain(SHARED_FILES));
     arguments.push("--");
+
     // DRBD's own record of its backing device.
     let backing = format!("/var/lib/drbd/drbd-minor-{}.lkbd", cluster.drbd.minor());
     arguments.extend(
         named.iter().map(|p| p.as_str()).chain(STATE_PATHS).chain([backing.as_str()]).chain(data),
     );
     arguments.push("--");
+
     let parents: Vec<&str> = signed
         .iter()
         .filter_map(|p| p.rsplit_once('/'))
@@ -122,6 +127,7 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
         .extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
     arguments.extend(view.node.mounts.iter().map(|m| m.path.as_str()));
     arguments.extend(view.node.storage.as_ref().map(|_| cluster.mount_point.as_str()));
+
     let count = signed.len() + named.len();
     let mut actions: Vec<HostAction> = rpm_key_removal_actions(facts);
     let title = format!("remove {count} files that mfsctl created, and its state files");

@@ -79,6 +79,7 @@ pub fn plan_remove_firewall_rules(view: &StepView) -> Result<StepOutcome, StepRe
             "with `firewall: no` mfsctl did not open anything".to_owned(),
         ));
     }
+
     let cluster_openings = rules::required_openings(view.cluster, view.node);
     let mut actions = match &firewall.backend {
         FirewallBackend::Inactive | FirewallBackend::Iptables => Vec::new(),
@@ -92,6 +93,7 @@ pub fn plan_remove_firewall_rules(view: &StepView) -> Result<StepOutcome, StepRe
                     .copied()
                     .collect()
             };
+
             let mut actions = Vec::new();
             for (zone, _) in
                 rules::openings_by_zone(view.cluster, firewall, zone, &cluster_openings)
@@ -130,6 +132,7 @@ pub fn plan_remove_firewall_rules(view: &StepView) -> Result<StepOutcome, StepRe
         }
         FirewallBackend::Nftables(_) => Vec::new(),
     };
+
     for path in [NFTABLES_CONF_EL, NFTABLES_CONF] {
         let Some(text) = view.facts.files.content(path) else { continue };
         actions.extend(managed_block::ensure_edited_file(
@@ -168,6 +171,7 @@ mod tests {
                 &block.replace_in("LABEL=root / ext4 defaults 0 1\n", &[entry]).unwrap(),
                 0o644,
             );
+
             let first_run = world.plan_and_apply(node, step_planner(step));
             let markers = planned_actions(&first_run)[0].file().unwrap().markers.clone();
             world.pending_markers.extend(markers);

@@ -63,12 +63,14 @@ pub(super) fn mount_fstab_entry(
             options.push(format!("mfssubfolder={}", mount.folder));
         }
     }
+
     if mount.password.is_some() {
         options.push(format!("mfscfgfile={}", moosefs_layout::mount_options_path(mount)));
     }
     let nofail = (form == MountForm::Classic
         && view.facts.has_capability(&capability::NOFAIL_OPTION))
     .then_some("nofail");
+
     // Without systemd the option would reach mfsmount, which does not know it.
     let after = (view.facts.system.init == InitSystem::Systemd).then_some(AFTER_FUSE_OPTION);
     let default_options = ["mfsdelayedinit", "_netdev"].into_iter().chain(after).chain(nofail);
@@ -80,6 +82,7 @@ pub(super) fn mount_fstab_entry(
             .filter(|option| libfuse_supports_option(&view.facts.system.os, option))
             .cloned(),
     );
+
     let (source, fs) = match form {
         MountForm::Classic => ("mfsmount".to_owned(), "fuse"),
         MountForm::Nfs => (nfs_source(master, mount), "moosefs"),

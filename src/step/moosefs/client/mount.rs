@@ -110,9 +110,11 @@ pub(super) fn mount_action_if_needed(
         }
         Some(_) => return None,
     };
+
     let action = mount_action(title, &mount.path, &marker, None);
     let action =
         if mounted.is_some() { action.with_impact(ActionImpact::Interrupts) } else { action };
+
     // A mount with the old password would be disconnected as soon as the master drops that
     // password.
     if has_new_options && mount.password.is_some() {
@@ -126,6 +128,7 @@ pub(super) fn mount_action_if_needed(
             condition,
         ));
     }
+
     // Where mfsmount.cfg takes precedence over fstab, every remount would connect to the same wrong
     // master.
     if view.facts.packages.mount_options_override_config()
@@ -134,6 +137,7 @@ pub(super) fn mount_action_if_needed(
     {
         return Some(action);
     }
+
     let address = view.cluster.vip.address.to_string();
     let port = mount.port.to_string();
     let condition = script_command(
@@ -189,6 +193,7 @@ mod tests {
                 }
             );
         }
+
         world.facts_mut("node6").moosefs.mount_space.insert("/mnt/mfs".into(), None);
         let outcome = world.plan("node6", plan_both_client_steps);
         assert_eq!(action_titles(&outcome), ["mount /mnt/mfs again: it does not answer"]);
@@ -197,6 +202,7 @@ mod tests {
             Some(GuardFailurePolicy::Skip),
             "it may answer by then"
         );
+
         world.facts_mut("node6").mounts.mounted.clear();
         assert_eq!(action_titles(&world.plan("node6", plan_both_client_steps)), ["mount /mnt/mfs"]);
     }

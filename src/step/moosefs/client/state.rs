@@ -59,6 +59,7 @@ pub fn was_mounted_with_directory(facts: &HostFacts, path: &str, directory: &str
     if facts.client_mount(path).is_none() || facts.pending.contains(&remount_marker(path)) {
         return false;
     }
+
     let entry = facts
         .files
         .content(moosefs_layout::FSTAB)
@@ -105,14 +106,17 @@ mod tests {
             )
             .len()
         };
+
         world.facts_mut("node6").mounts.mounted.clear();
         assert_eq!(lost(&world), 0, "by a person");
         world.facts_mut("node6").pending.insert(upgrade_marker("/mnt/mfs"));
         assert_eq!(lost(&world), 1);
+
         world.facts_mut("node6").mounts.mounted = mounted;
         assert_eq!(lost(&world), 0, "it is back");
         world.facts_mut("node6").moosefs.mount_space.insert("/mnt/mfs".into(), None);
         assert_eq!(lost(&world), 1, "it does not answer");
+
         world.node_mut("node6").mounts[0].present = false;
         assert_eq!(lost(&world), 0, "it is not wanted any more");
     }

@@ -66,6 +66,7 @@ pub fn plan_discard_drbd8_copy(view: &StepView) -> StepOutcome {
             "the volume matches the installed module, or does not exist yet".to_owned(),
         );
     };
+
     let peer = &cluster.peer(view.node).name;
     let peer_resource = view.peer_facts().and_then(|facts| facts.drbd.resource(cluster));
     if !peer_resource
@@ -76,6 +77,7 @@ pub fn plan_discard_drbd8_copy(view: &StepView) -> StepOutcome {
             "see `mfsctl status`",
         );
     }
+
     let mut others =
         facts.drbd.status.resources.iter().filter(|r| r.minor != Some(cluster.drbd.minor()));
     if others.any(|r| r.connection != DrbdConnectionState::Unconfigured) {
@@ -84,6 +86,7 @@ pub fn plan_discard_drbd8_copy(view: &StepView) -> StepOutcome {
             "take them down there first",
         );
     }
+
     let lv = storage.lv_path();
     let vg_lv = format!("{}/{}", storage.vg, storage.lv);
     let marker_path = format!("{PENDING_DIR}/{}", ha_layout::DRBD_COMPARE_MARKER);
@@ -96,6 +99,7 @@ pub fn plan_discard_drbd8_copy(view: &StepView) -> StepOutcome {
         "record that the new copy must be compared",
         ["sh", "-c", SET_MARKER_SCRIPT, "mfsctl", &marker_path],
     )];
+
     // drbdadm of DRBD 9 refuses the configuration of 8.4.
     actions.extend(facts.drbd.resource(cluster).map(|_| take_down_action(cluster, "drbdsetup")));
     actions.push(remove.only_if(
@@ -121,6 +125,7 @@ pub fn plan_verify_new_copy(view: &StepView) -> StepOutcome {
             "both copies are compared when this one has all data".to_owned(),
         );
     }
+
     let resource = &view.cluster.drbd.resource;
     let not_verifying =
         r#"case $(drbdsetup status "$1" --verbose) in *replication:Verify*) exit 1 ;; esac"#;
@@ -170,6 +175,7 @@ mod tests {
             pair_running_drbd8("8.4.11").plan("node2", plan_discard_drbd8_copy),
             StepOutcome::Unchanged(_)
         ));
+
         let mut world = pair_running_drbd8("9.3.3");
         let planned = world.plan("node2", plan_discard_drbd8_copy);
         let expected =
@@ -182,6 +188,7 @@ mod tests {
             "{}",
             render_outcome(&planned)
         );
+
         world
             .facts_mut("node2")
             .drbd
@@ -193,6 +200,7 @@ mod tests {
             4,
             "a device that nobody uses"
         );
+
         world.facts_mut("node2").drbd.status.resources[1].connection =
             DrbdConnectionState::Connected;
         assert!(
@@ -200,6 +208,7 @@ mod tests {
                 .found
                 .contains("other DRBD resources")
         );
+
         let mut world = pair_running_drbd8("9.3.3");
         world.facts_mut("node1").drbd.status.resources[0].disk = DrbdDataState::Outdated;
         assert!(
@@ -257,6 +266,7 @@ mod tests {
             );
             (out.status.code(), String::from_utf8(out.stderr).unwrap())
         };
+
         assert_eq!(poll("replication:VerifyS peer-disk:UpToDate out-of-sync:4").0, Some(1));
         assert_eq!(poll("replication:Established peer-disk:UpToDate out-of-sync:0").0, Some(0));
         let (code, stderr) = poll("replication:Established peer-disk:UpToDate out-of-sync:12");

@@ -83,6 +83,7 @@ pub fn plan_initial_sync(view: &StepView) -> StepOutcome {
         return StepOutcome::Refused(refusal);
     }
     let resource = view.facts.drbd.resource(view.cluster);
+
     // An UpToDate side can be written to while the other side is still receiving.
     if resource.is_some_and(|r| r.connection.is_connected() && r.disk == DrbdDataState::UpToDate) {
         return plan_primary(view);
@@ -100,6 +101,7 @@ pub fn plan_initial_sync(view: &StepView) -> StepOutcome {
         );
         return StepOutcome::Actions(vec![force, promote_action(view)]);
     }
+
     if resource.is_some_and(|r| {
         r.connection.is_connected()
             && r.disk == DrbdDataState::Inconsistent
@@ -112,6 +114,7 @@ pub fn plan_initial_sync(view: &StepView) -> StepOutcome {
              `mfsctl docs lost disk` has the steps",
         );
     }
+
     StepOutcome::Actions(vec![
         wait_for_states(
             view.cluster,

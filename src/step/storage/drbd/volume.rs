@@ -111,6 +111,7 @@ pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
         }
         BackingContent::Absent | BackingContent::Blank => {}
     }
+
     if has_lost_authoritative_data(view) {
         let name = &view.node.name;
         let peer = &view.cluster.peer(view.node).name;
@@ -119,11 +120,13 @@ pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
             MISSING_DISK_REMEDY,
         );
     }
+
     if let Some(refusal) =
         super::sync::unknown_peer_refusal(view).or_else(|| unequal_sizes_refusal(view))
     {
         return StepOutcome::Refused(refusal);
     }
+
     let foreign = format!("{IS_DRBD9_FUNCTION}{NO_FOREIGN_DATA_SCRIPT}");
     let blank = format!("{IS_DRBD9_FUNCTION}{BLANK_VOLUME_CHECK}");
     let create = checked_format_command(
@@ -140,6 +143,7 @@ pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
             ha_layout::HA_CHECKPOINT,
         ],
     );
+
     let actions = [
         activate_volume_action(storage),
         HostAction::run(
@@ -261,6 +265,7 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
     let name = &view.cluster.drbd.resource;
     let resource = view.facts.drbd.resource(view.cluster);
     let mut actions = Vec::new();
+
     // The HA agent may already have connected the resource for the full resync, which needs nothing
     // from this step.
     let is_settled = !needs_adjust
@@ -284,12 +289,14 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
                  (`mfsctl docs replace master disk`)",
             );
         }
+
         if is_settled {
             return StepOutcome::Unchanged(format!(
                 "{}, {}/{}",
                 resource.connection, resource.disk, resource.peer_disk
             ));
         }
+
         if (resource.connection == DrbdConnectionState::StandAlone
             || (is_disconnected && view.facts.drbd.has_refused_diverged_peer()))
             && !needs_adjust
@@ -297,12 +304,14 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
         {
             return outcome;
         }
+
         // An attempt without metadata leaves the resource configured but diskless, and `adjust`
         // alone does not fix that.
         if is_disconnected && resource.disk == DrbdDataState::Diskless {
             actions.push(take_down_action(view.cluster, "drbdadm"));
         }
     }
+
     actions.extend(
         view.node
             .storage
@@ -310,6 +319,7 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
             .filter(|_| view.facts.drbd.backing == BackingContent::Absent)
             .map(activate_volume_action),
     );
+
     let bring_up =
         HostAction::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]);
     let bring_up = if is_disk_attached(view.cluster, view.facts) {
@@ -336,6 +346,7 @@ pub fn plan_wait_connected(view: &StepView) -> StepOutcome {
             "the state of the other master is not known: not waiting for it".to_owned(),
         );
     }
+
     let wait = drbd_state_command(view.cluster, CONNECTED_CHECK);
     StepOutcome::Actions(vec![HostAction::poll(
         format!("wait until resource {name} is connected"),
@@ -359,6 +370,7 @@ fn logged_refusal(view: &StepView, connection: &DrbdConnectionState) -> Option<S
     if view.facts.drbd.is_fresh() || peer.is_some_and(|facts| facts.drbd.is_fresh()) {
         return None;
     }
+
     let (cause, fix) = if ["Authentication of peer failed", "cram-hmac", "AuthChallenge"]
         .iter()
         .any(|phrase| last_log_line.contains(phrase))

@@ -70,6 +70,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             &active,
             &format!("cd {METADATA_DIR} && {CORRUPT_SECTION_NAME}; cd /"),
         );
+
         let before = volume_checksums(w, &active);
         let planned =
             w.mfsctl(&["restore-meta", "--dry-run", "--format", "json"], 300).assert_exit(0).json();
@@ -80,15 +81,18 @@ pub const SCENARIOS: &[LabScenario] = &[
             "everything is as before",
             "--from",
         ];
+
         w.mfsctl(
             &[RESTORE, &["--from", "volume", "--accept-rollback-to", &version]].concat(),
             RESTORE_TIMEOUT_SECS,
         )
         .assert_exit(6)
         .assert_output(&words);
+
         // The restore took the test's hold for that of an interrupted restore, and released it.
         hold_both_masters(w);
         assert_eq!(volume_checksums(w, &active), before);
+
         // The metalogger is unaffected and runs again after the rollback.
         let logger = peer_of(&active);
         w.wait_until(logger, "systemctl is-active -q moosefs-metalogger", 60);
@@ -105,6 +109,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         write_files(w, "kept");
         let path = create_backup(w);
         let active = crash_service_under_hold(w);
+
         // Remove the same four changes from every copy.
         let last = last_change_id(w, &active);
         let cut = format!(
@@ -117,6 +122,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         for node in ["m1", "m2"] {
             w.sh(node, &format!("systemctl stop moosefs-metalogger; cd {METALOGGER_DIR} && {cut}"));
         }
+
         let before = volume_checksums(w, &active);
         w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&[
             "Lost:",
@@ -124,6 +130,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             "--accept-rollback-to",
         ]);
         assert_eq!(volume_checksums(w, &active), before);
+
         // The backup has these changes, so nothing that existed at its time is lost.
         let from = path.to_str().unwrap();
         let planned = w
@@ -146,11 +153,13 @@ pub const SCENARIOS: &[LabScenario] = &[
             &active,
             &format!("cd {METADATA_DIR} && rm -f metadata.mfs*; cd /"),
         );
+
         let before = volume_checksums(w, &active);
         // First fill the restore's working directory on both masters, then the volume itself.
         for node in ["m1", "m2"] {
             w.lab().fill_file_system(node, "/var/lib", false).unwrap();
         }
+
         let full = w.mfsctl(RESTORE, RESTORE_TIMEOUT_SECS);
         println!(
             "  {:?}: {}",
@@ -172,10 +181,12 @@ pub const SCENARIOS: &[LabScenario] = &[
             "{}",
             full.stderr
         );
+
         for node in ["m1", "m2"] {
             w.lab().fill_file_system(node, "/var/lib", true).unwrap();
         }
         assert_eq!(volume_checksums(w, &active), before);
+
         run_on_mounted_volume(
             w,
             &active,
@@ -187,10 +198,12 @@ pub const SCENARIOS: &[LabScenario] = &[
             "MiB are needed",
             "everything is as before",
         ]);
+
         // The restore took the test's hold for its own, and released it.
         hold_both_masters(w);
         run_on_mounted_volume(w, &active, "rm -f /data/drbd/filler");
         assert_eq!(volume_checksums(w, &active), before);
+
         restore_chosen_source(w, &list_restore_sources(w), &[]);
         assert_writes_resume(&client);
         assert_nothing_lost(&client.finish());

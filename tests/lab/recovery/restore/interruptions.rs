@@ -51,6 +51,7 @@ pub fn interrupt_at_every_point(w: &LabWorld, version: u64) {
                 w.try_sh(node, "pkill -9 -f '^sshd: .*(@notty|\\[priv\\])'", 60);
             }),
         }
+
         let code = wait_for_exit(child, Duration::from_secs(RESTORE_TIMEOUT_SECS), &args).code;
         output.extend(lines.try_iter());
         println!(
@@ -58,6 +59,7 @@ pub fn interrupt_at_every_point(w: &LabWorld, version: u64) {
             code.map_or_else(|| "killed".to_owned(), |code| format!("it ended with {code}"))
         );
         assert!(reached, "it never came to {point:?}:\n{}", output.join("\n"));
+
         if let RestoreInterruption::DropConnections = interruption {
             // The restore was rolled back or must be run again. It never crashes and always prints
             // a hint.
@@ -69,6 +71,7 @@ pub fn interrupt_at_every_point(w: &LabWorld, version: u64) {
             );
         }
     }
+
     w.wait_until_unlocked(["m1", "m2"]);
     let done = w.mfsctl(&args, RESTORE_TIMEOUT_SECS).assert_exit(0);
     println!("  the last run: {:.1} s", done.elapsed.as_secs_f64());

@@ -22,16 +22,19 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("roles: [chunkserver]}", "roles: [chunkserver, metalogger]}");
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         w.wait_until("cs", "[ -s /var/lib/mfs/metadata_ml.mfs.back ]", 120);
+
         let (lost, standby) = write_while_standby_is_down(w, "machine");
         replace_machine(w, &lost);
         w.lab().boot(standby).unwrap();
         w.wait_until(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
+
         let advice = ["`mfsctl restore-meta --list`", "`mfsctl docs lost disk`"];
         w.mfsctl(&["provision", "--yes"], 600)
             .assert_exit(3)
             .assert_output(&["may have had newer metadata"])
             .assert_output(&advice);
         w.sh(&lost, "! test -e /etc/drbd.d/mfs.res && ! test -e /dev/vgdrbr/mfs");
+
         // Follow docs/disasters.md: the new machine stays off in the meantime.
         w.lab().cut_power(&lost).unwrap();
         // The restore uses this metalogger's changes, and also its metadata if that is as recent as
@@ -39,6 +42,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let told =
             w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
         assert!(told["choice"]["from"] == "cs" || told["choice"]["with"] == "cs", "{told:#}");
+
         for command in
             ["hold 3600 restore-meta", "seize THE-PEER-IS-DEAD", "force-primary I-ACCEPT-THE-LOSS"]
         {
@@ -47,6 +51,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                     .concat();
             w.mfsctl(&words, 120).assert_exit(0);
         }
+
         let told =
             w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
         restore_chosen_source(w, &told, &[]);
@@ -62,10 +67,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&lost, HAS_STEPPED_DOWN, 120);
         replace_disk(w, &lost);
         w.lab().boot(standby).unwrap();
+
         // Without its disk DRBD does not connect there.
         w.wait_until(&lost, "drbd; drbd | grep cs:Unconfigured", 240);
         w.mfsctl(&["status", "--format", "json"], 120).assert_output(LOST_DISK_ADVICE);
         assert_stale_data_unused_then_force_primary(w, standby);
+
         let listed = list_restore_sources(w);
         assert_eq!(listed["choice"]["from"], lost, "{listed:#}");
         restore_chosen_source(w, &listed, &[]);
@@ -127,10 +134,12 @@ pub fn replace_machine(w: &LabWorld, node: &str) {
             .unwrap()
             .to_owned()
     };
+
     let before = key();
     for file in ["host-key", "disk1.img"] {
         fs::remove_file(dir.join(file)).unwrap();
     }
+
     w.lab().boot(node).unwrap();
     replace_in_file(&w.lab().known_hosts_path(), &before, &key());
 }
@@ -143,6 +152,7 @@ fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
     // Wait long enough for a failover to have happened.
     thread::sleep(Duration::from_secs(60));
     assert_not_primary(w, standby);
+
     w.mfsctl(&["provision", "--yes"], 300)
         .assert_exit(3)
         .assert_output(&["served alone until it lost its disk"])
@@ -151,6 +161,7 @@ fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
     for node in ["m1", "m2"] {
         w.sh(node, "mfs-ha hold 3600 restore-meta");
     }
+
     w.sh(standby, "mfs-ha seize THE-PEER-IS-DEAD && mfs-ha force-primary I-ACCEPT-THE-LOSS");
     // A metalogger may lack the changes of the last second.
     w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&[

@@ -37,20 +37,24 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.lab().cut_power(LATE_WITNESS).unwrap();
         w.sh("m2", "systemctl stop mfs-ha-agent mfs-ha keepalived");
         MASTERS.iter().for_each(|master| replace_machine(w, master));
+
         let skipped = "metadata,serving,standby,metaloggers,joined,in-sync";
         w.mfsctl(&["provision", "--yes", "--limit", "masters", "--skip", skipped], 900)
             .assert_exit(0);
         for master in MASTERS {
             w.sh(master, "systemctl start keepalived mfs-ha-agent mfs-ha");
         }
+
         let backups = ["--backups", backup.parent().unwrap().to_str().unwrap()];
         let listed = w
             .mfsctl(&[&["restore-meta", "--list", "--format", "json"], &backups[..]].concat(), 300)
             .json();
         restore_chosen_source(w, &listed, &backups);
+
         let active = active_master(w);
         let master_pid = w.sh(&active, "pgrep -xo mfsmaster");
         w.lab().boot(LATE_WITNESS).unwrap();
+
         // Each master reports a checkpoint to the witnesses twice a minute.
         thread::sleep(Duration::from_secs(45));
         assert_eq!(
@@ -58,6 +62,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             master_pid,
             "the returning witness has stopped the service"
         );
+
         for master in MASTERS {
             w.sh(
                 master,
@@ -65,6 +70,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                  is outdated'",
             );
         }
+
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         verify_files(w, "before");
         w.wait_until_healthy(300);

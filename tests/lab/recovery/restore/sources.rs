@@ -39,13 +39,16 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "m1",
                 &format!("systemctl stop moosefs-metalogger; cd {METALOGGER_DIR} && {damage}"),
             );
+
             let listed = list_restore_sources(w);
             let ill = find_source(&listed, "m1");
             assert!(ill["reason"].as_str().unwrap().contains(why), "{name}: {ill:#}");
             assert_eq!(listed["choice"]["from"], "m2", "{name}: {listed:#}");
+
             let done = restore_chosen_source(w, &listed, &[]);
             println!("  {name}: restored in {:.1} s", done.elapsed.as_secs_f64());
             assert_writes_resume(&client);
+
             // The metalogger runs again and downloads a fresh copy.
             w.wait_until(
                 "m1",

@@ -210,6 +210,7 @@ impl FileSystemSession<'_> {
         // position, 4.x answers as it does for a lost chunk.
         let known = decode_copy_histogram(&self.send_request(CHECK, &file.0.to_be_bytes())?)?;
         let known = count.min(known.total_chunks().saturating_add(known.holes));
+
         // Since 4.0, the master lists the parts of erasure-coded chunks on request.
         let with_parts = self.version().major >= 4;
         let mode: &[u8] = if with_parts { &[1] } else { &[] };
@@ -231,6 +232,7 @@ impl FileSystemSession<'_> {
                 chunks.push(chunk);
             }
         }
+
         append_holes(&mut chunks, count, holes + (count - known));
         Ok(chunks)
     }
@@ -246,6 +248,7 @@ impl FileSystemSession<'_> {
             const GIVE_UP: u8 = 1;
             request.push(GIVE_UP);
         }
+
         let response = self.send_request(REPAIR, &request)?;
         let mut reader = PayloadReader::new(REPAIR.name, &response);
         let repaired = RepairCounts {
@@ -303,6 +306,7 @@ fn decode_chunk_copies(
         }
         Err(status) => return Err(FilesError::Status(status)),
     };
+
     let mut reader = PayloadReader::new(CHECK.name, &payload);
     // The highest bit of the version means that the chunk may be read as zeros.
     let chunk = reader.read_u64()?;

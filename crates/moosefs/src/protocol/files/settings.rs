@@ -191,6 +191,7 @@ impl NewStorageClass {
         const STANDARD_LABEL_MODE: u8 = 1;
         let mut request = Vec::new();
         append_name(&mut request, self.name.as_bytes());
+
         let hours = self.archive.as_ref().map_or(0, |a| a.after_hours);
         let archive = self.archive.as_ref().map(|a| &a.placement);
         let short = |number: u32| {
@@ -203,6 +204,7 @@ impl NewStorageClass {
             if !hours.is_multiple_of(24) {
                 return Err("MooseFS 3 needs an archive delay in whole days".to_owned());
             }
+
             request.extend([0, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE]);
             request.extend(short(hours / 24)?.to_be_bytes());
             let all = [
@@ -216,10 +218,12 @@ impl NewStorageClass {
             }
             return Ok(request);
         }
+
         request.extend([1, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE]);
         request.extend(short(hours)?.to_be_bytes());
         request.extend([0; 2]); // time in the trash
         request.extend([archive.and_then(|a| a.erasure_code).map_or(0, ErasureCode::to_wire), 0]);
+
         let all = [self.create_on.as_ref(), Some(&self.keep_on), archive, None];
         request.extend(
             all.iter()
@@ -382,6 +386,7 @@ impl FileSystemSession<'_> {
                 read_value,
             );
         }
+
         let mut sum = Vec::new();
         while let Some(directory) = large.pop_first() {
             let (entries, large_directories) = self.partition_children(directory)?;
@@ -449,6 +454,7 @@ impl FileSystemSession<'_> {
                 &self.send_request(message, &request(inode, recursive))?,
             );
         }
+
         let mut sum = SetOutcome::default();
         while let Some(directory) = large.pop_first() {
             // The directory itself comes first, so that files created in it from now on inherit the
@@ -460,6 +466,7 @@ impl FileSystemSession<'_> {
                 Err(FilesError::Status(MasterStatus::ENOENT)) if directory != inode => continue,
                 Err(error) => return Err(error),
             }
+
             let (entries, large_directories) = self.partition_children(directory)?;
             let responses = self.send_batch(
                 entries.iter().map(|entry| (message, request(entry.inode, true))).collect(),
@@ -528,6 +535,7 @@ impl FileSystemSession<'_> {
                 current.grace.unwrap_or(if soft.presence_mask() == 0 { 0 } else { default_grace })
             }
         };
+
         let soft = if soft.presence_mask() | hard.presence_mask() == 0 {
             current.soft_limits()
         } else {
@@ -538,11 +546,13 @@ impl FileSystemSession<'_> {
                 "a grace period needs a soft limit: add --soft-size".to_owned(),
             ));
         }
+
         let mut request =
             encode_inode_and_flags(directory, soft.presence_mask() | hard.presence_mask() << 4);
         request.extend(grace.to_be_bytes());
         soft.encode(&mut request);
         hard.encode(&mut request);
+
         let response = self.send_request(QUOTA, &request)?;
         Ok(decode_quota_state(&response)?)
     }

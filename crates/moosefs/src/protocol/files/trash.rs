@@ -80,6 +80,7 @@ impl FileSystemSession<'_> {
             for response in self.send_batch(requests)? {
                 inodes.extend(decode_listed_inodes(&response.map_err(FilesError::Status)?)?);
             }
+
             // The paths are resolved in bulk, because the names in the listing are shortened.
             let places = self.resolve_paths(&inodes.iter().map(|i| i.0).collect::<Vec<_>>())?;
             entries.extend(places.into_iter().filter_map(
@@ -149,6 +150,7 @@ impl FileSystemSession<'_> {
                 ]);
             }
         }
+
         let mut responses = self.send_batch(requests)?.into_iter();
         let mut results = Vec::with_capacity(files.len());
         for (_, from, to) in files {
@@ -187,6 +189,7 @@ impl FileSystemSession<'_> {
             .collect();
         let responses = self.send_batch(requests)?;
         let mut files = Vec::new();
+
         for (inode, response) in inodes.into_iter().zip(responses) {
             if let Ok(attr) = response {
                 files.push((

@@ -96,6 +96,7 @@ impl InodeAttributes {
             4..=7 => InodeKind::Special,
             other => return Err(reader.malformed_error(format!("unknown file type {other}"))),
         };
+
         let uid = reader.read_u32()?;
         let gid = reader.read_u32()?;
         let accessed = reader.read_u32()?;
@@ -206,6 +207,7 @@ impl FileSystemSession<'_> {
         if let Some((_, name)) = names.iter().find(|(_, name)| !is_valid_name(name)) {
             return Err(FilesError::InvalidName(name.to_vec()));
         }
+
         let responses = self.send_batch(names.iter().map(request).collect())?;
         let read = |((_, name), response): (&(Inode, &[u8]), super::SessionResponse)| match response
         {
@@ -243,6 +245,7 @@ impl FileSystemSession<'_> {
             request.push(1); // subdirectories inherit the set-group-id bit
             (MKDIR, request)
         };
+
         let responses = self.send_batch(directories.iter().map(request).collect())?;
         let mut created = Vec::with_capacity(directories.len());
         for ((_, name, template), response) in directories.iter().zip(responses) {
@@ -255,6 +258,7 @@ impl FileSystemSession<'_> {
                 Err(status) => Err(status),
             });
         }
+
         let ownership_requests = created
             .iter()
             .flatten()
@@ -302,6 +306,7 @@ impl FileSystemSession<'_> {
             request.extend([0; 8]);
             (READDIR, request)
         };
+
         let has_long_attributes = self.uses_long_attributes();
         let responses = self.send_batch(directories.iter().map(request).collect())?;
         let read = |response: super::SessionResponse| match response {
@@ -476,11 +481,13 @@ fn decode_dir_stats(payload: &[u8]) -> Result<DirStats, ProtocolError> {
     let inodes = reader.read_u32()?;
     let directories = reader.read_u32()?;
     let files = reader.read_u32()?;
+
     // 3.0 has counts of damaged files and chunks in between, always zero; 4.x has not.
     let long = payload.len() > SHORT_LAYOUT_LENGTH;
     reader.read_bytes(if long { 8 } else { 0 })?;
     let chunks = reader.read_u32()?;
     reader.read_bytes(if long { 8 } else { 0 })?;
+
     let stats = DirStats {
         inodes,
         directories,

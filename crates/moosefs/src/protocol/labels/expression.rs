@@ -167,6 +167,7 @@ impl LabelExpression {
                 if labels.len() == 1 { labels.remove(0) } else { Self::And(labels) }
             })
             .collect();
+
         match all.len() {
             0 => Self::Any,
             1 => all.remove(0),
@@ -274,6 +275,7 @@ impl LabelParser<'_> {
                 return if self.accept(close) { Ok(inner) } else { Err(self.syntax_error()) };
             }
         }
+
         match self.peek() {
             Some(label @ b'A'..=b'Z') => {
                 self.rest = &self.rest[1..];

@@ -39,6 +39,7 @@ fn count_arp_owners(interface: &str, own_address: Ipv4Addr, address: Ipv4Addr) -
     addresses
         .iter()
         .find(|entry| entry.as_sockaddr_in().is_some_and(|entry| entry.ip() == own_address))?;
+
     let link =
         addresses.iter().find_map(|entry| entry.as_link_addr()).filter(|link| link.halen() == 6)?;
     let mac = link.addr()?;
@@ -56,6 +57,7 @@ fn count_arp_owners(interface: &str, own_address: Ipv4Addr, address: Ipv4Addr) -
         &address.octets(),
     ]
     .concat();
+
     sendto(socket.as_raw_fd(), &request, link, MsgFlags::MSG_DONTWAIT).ok()?;
     let started = Instant::now();
     let mut macs = Vec::new();

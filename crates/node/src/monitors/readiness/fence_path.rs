@@ -27,6 +27,7 @@ pub fn check_fence_path(settings: &HaSettings) -> Result<(), String> {
     if !files::may_exist(&parameter) {
         return Ok(());
     }
+
     let helper = fs::read_to_string(&parameter)
         .map_err(|error| format!("{}: {error}", parameter.display()))?;
     // The kernel uses the value as it is, including a line break that `echo` has written there.
@@ -43,6 +44,7 @@ pub fn check_fence_path(settings: &HaSettings) -> Result<(), String> {
     if is_selinux_module_missing(&settings.sys.join("fs/selinux")) {
         return Err("SELinux is enforcing without the policy module mfsctl".to_owned());
     }
+
     // The configuration contains the shared secret, so only the problem is cached, which is empty
     // if there is none.
     let problem = CONFIGURATION_CACHE.get_or_query(&query_cache::drbdadm_sources(), || {

@@ -50,6 +50,7 @@ impl QueryCache {
         if let Some((.., answer)) = &*cached {
             return Ok(answer.clone());
         }
+
         let answer = query()?;
         *cached = Some((now, fingerprint, answer.clone()));
         Ok(answer)

@@ -46,6 +46,7 @@ impl MasterFailureReporter {
                     .iter()
                     .any(|name| tick.files.active_timer(name, tick.now).is_some())
         };
+
         if exited && (is_restarting || tick.operator_hold().is_some()) && !is_expected() {
             let hold = tick.operator_hold();
             let settings = Arc::clone(tick.settings);
@@ -69,12 +70,14 @@ impl MasterFailureReporter {
                 }
             });
         }
+
         if unanswered_for < 2_000 {
             if !std::mem::replace(&mut self.was_responding, true) {
                 tick.files.remove("mute");
             }
             return;
         }
+
         self.was_responding = false;
         if let Some(hold) = tick.operator_hold()
             && unanswered_for >= UNRESPONSIVE_ALERT_AFTER_MS

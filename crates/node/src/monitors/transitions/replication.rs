@@ -49,9 +49,11 @@ impl ReplicationReporter {
                 return;
             }
         }
+
         let previous = tick.files.read_value("told-replication").unwrap_or_default();
         let outdated =
             observed.is_primary() && tick.volume.peer_disk == "Outdated" && has_witnesses;
+
         // An agent that has just started finds the votes that were claimed after the peer had shut
         // down.
         let without_fencing =
@@ -67,12 +69,14 @@ impl ReplicationReporter {
             (_, "away") if shut_down && !is_overdue => "away",
             _ => "lost",
         };
+
         self.synced_reported = state == "synced" && state == previous;
         // Without installed alerts the loss is not recorded, so that it is reported once they are
         // installed.
         if state == previous || (state != "synced" && !tick.settings.alert_inbox.is_dir()) {
             return;
         }
+
         let up = !tick.volume.role.is_empty();
         if previous.is_empty() && state == "lost" {
             let absent_for = if up {
@@ -84,6 +88,7 @@ impl ReplicationReporter {
                 return;
             }
         }
+
         // An operator who has paused failover may be working on this standby. As long as the peer
         // serves, it reports the loss itself.
         let standby =
@@ -91,6 +96,7 @@ impl ReplicationReporter {
         if standby && tick.operator_hold().is_some() && self.is_peer_serving(tick) {
             return;
         }
+
         tick.files.write_value("told-replication", state);
         let (severity, outlook) = self.assess_peer_loss(tick);
         let peer = &tick.settings.peer;
@@ -187,6 +193,7 @@ impl ReplicationReporter {
                 String::new(),
             );
         }
+
         // Other readiness problems show when the promotion is tried, and are reported then.
         let election_problems = || {
             let text =
@@ -199,6 +206,7 @@ impl ReplicationReporter {
                 .collect();
             (!problems.is_empty()).then(|| problems.join(";"))
         };
+
         let obstacle = if !tick.healthy {
             Some(if tick.problem.is_empty() { "not healthy" } else { tick.problem }.to_owned())
         } else if let Some((remaining, reason)) = tick.operator_hold() {
@@ -209,6 +217,7 @@ impl ReplicationReporter {
         } else {
             election_problems()
         };
+
         match obstacle {
             None => (
                 AlertSeverity::Warning,

@@ -33,6 +33,7 @@ pub fn evaluate_trial_output(
     let mut errors = Vec::new();
     let mut problems = Vec::new();
     let mut seen_lines = Vec::new();
+
     for line in output.lines() {
         // Most lines appear twice: syslog's copy has the program's name in front, and later
         // versions add the severity.
@@ -46,10 +47,12 @@ pub fn evaluate_trial_output(
             .is_some_and(|rest| rest.starts_with(|character: char| character.is_ascii_lowercase()));
         let line =
             if has_severity { line.split_once("] ").map_or(line, |(_, line)| line) } else { line };
+
         if seen_lines.contains(&line) {
             continue;
         }
         seen_lines.push(line);
+
         // Skip lines that add nothing, or that quote the configuration, which may contain secrets.
         let skipped_prefixes = ["bad definition", "variable ", "init: ", "error occurred during"];
         if line.ends_with("(ignored)")
@@ -58,6 +61,7 @@ pub fn evaluate_trial_output(
         {
             continue;
         }
+
         if let Some(number) = line
             .strip_prefix("mfsexports")
             .and_then(|_| line.rsplit_once("line: "))
@@ -77,6 +81,7 @@ pub fn evaluate_trial_output(
             errors.push(line.strip_suffix(": Success (errno=0)").unwrap_or(line));
         }
     }
+
     if verdict == TrialOutcome::Fails {
         let errors = if errors.is_empty() {
             "it ended without a word".to_owned()
@@ -88,6 +93,7 @@ pub fn evaluate_trial_output(
         problems
             .insert(0, (ConfigProblem::StartFails, format!("{program} would not start: {errors}")));
     }
+
     let codes = problems.iter().map(|(problem, message)| code_line(*problem, message)).collect();
     ConfigTrialResult {
         verdict,
@@ -121,6 +127,7 @@ fn describe_rejected_export(settings: &HaSettings, message: &str, line_number: u
         }
         _ => String::new(),
     };
+
     let reason = message.split_once(": ").map_or(message, |(_, reason)| reason);
     let reason = reason.split("line: ").next().unwrap_or_default();
     let reason = reason.trim_end_matches("in ").trim_end().trim_end_matches(" defined");

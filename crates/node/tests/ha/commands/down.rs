@@ -21,16 +21,19 @@ fn stay_down_demotes_the_active_master_until_come_back() {
         ["role", "mounted", "vip", "master"].map(|key| node.status_value(key)),
         ["Secondary", "no", "no", "inactive"]
     );
+
     // It stays down even if it is elected again, and reports who stopped it and why.
     node.notify_and_reconcile("master");
     assert_stays_true(&node, "it is unfit", |n| n.read("run/health") == "1\n");
     assert_eq!(node.status_value("role"), "Secondary");
+
     let reason = node.status_value("why");
     assert!(
         reason.starts_with("stopped on purpose since 20")
             && reason.ends_with(" by ann@desk: new rack"),
         "{reason}"
     );
+
     // A boot clears /run, but not the stop marker.
     drop(service);
     fs::remove_dir_all(node.path("run")).unwrap();
@@ -54,6 +57,7 @@ fn stay_down_is_refused_on_hold_and_keeps_the_first_operator_and_reason() {
     );
     assert!(!node.exists("var/down"));
     assert_succeeds(&node, &["unhold"]);
+
     node.write("var/stored", "whole 3 of an earlier stop\n");
     assert_succeeds(&node, &["stay-down", "7", "one\ntwo", "ann@desk"]);
     assert_succeeds(&node, &["stay-down", "0", "later", "bob@desk"]);
@@ -65,6 +69,7 @@ fn stay_down_is_refused_on_hold_and_keeps_the_first_operator_and_reason() {
     assert!(
         node.read("var/down").ends_with(" one two\nann@desk\n7\n") && !node.exists("var/stored")
     );
+
     for wrong in ["", "x", "-1"] {
         assert_eq!(node.ha_exit_status(&["stay-down", wrong]), 64, "{wrong}");
     }
@@ -72,6 +77,7 @@ fn stay_down_is_refused_on_hold_and_keeps_the_first_operator_and_reason() {
     node.write("run/faults", "3 17\n");
     assert_succeeds(&node, &["come-back"]);
     assert!(!node.exists("run/fault") && !node.exists("run/faults") && !node.exists("var/down"));
+
     let alerts = raised_alerts(&node);
     assert!(alerts[2].starts_with("notice stopped: stopped on purpose since 20"), "{alerts:?}");
     assert_eq!(
@@ -120,6 +126,7 @@ fn stay_down_verifies_the_saved_metadata_before_unmounting() {
         assert_succeeds(&node, &["await", "down", "30"]);
         node.read("var/stored")
     };
+
     let whole = stored("m1.clean1", "1");
     let words: Vec<&str> = whole.split_whitespace().collect();
     assert_eq!((words[0], words.len(), words[2].len()), ("whole", 3, 16), "{whole}");

@@ -54,6 +54,7 @@ fn explain_reports_the_state_and_changes_nothing() {
                     names nobody\n  127.0.0.3 does not answer\n\
                     if node1 died now, it would take over: it has all data, and a majority of the \
                     witnesses would agree\n";
+
     assert_eq!(node.ha_stdout(&["explain"]), expected);
     assert_eq!(node.ha_stdout(&["explain"]), expected, "nobody got a vote");
     assert!(
@@ -71,16 +72,19 @@ fn prediction_follows_the_witnesses_on_both_masters() {
         predicted_action(&node1),
         "go on serving: it has all data, and a majority of the witnesses would agree"
     );
+
     give_two_votes_to(&witnesses, "node1");
     assert_eq!(
         predicted_action(&node2),
         "NOT take over: the witnesses name node1, which may have newer data"
     );
+
     give_two_votes_to(&witnesses, "node2");
     assert_eq!(
         predicted_action(&node1),
         "NOT go on serving, and would reboot: the witnesses name node2, which may have newer data"
     );
+
     witnesses.set_unreachable(1, true);
     witnesses.set_unreachable(2, true);
     assert_eq!(

@@ -23,6 +23,7 @@ fn a_hold_names_who_set_it_and_when_it_ends() {
     let (reason, operator, seconds_left) = reported_hold(&node);
     assert_eq!((reason.as_str(), operator.as_str()), ("new switch", "ann@desk"));
     assert!((540..=600).contains(&seconds_left.unwrap()), "{seconds_left:?}");
+
     // A second hold replaces the first, including its end.
     assert_succeeds(&node, &["hold", "60"]);
     let (reason, operator, seconds_left) = reported_hold(&node);
@@ -32,12 +33,14 @@ fn a_hold_names_who_set_it_and_when_it_ends() {
     );
     assert_succeeds(&node, &["unhold"]);
     assert_eq!(reported_hold(&node), (String::new(), String::new(), None));
+
     let log = node.read("log");
     assert!(
         log.starts_with("automatic failover paused for 600 s: new switch (ann@desk)\n")
             && log.contains("pause of automatic failover ended"),
         "{log}"
     );
+
     for wrong in ["3601", "tomorrow", "", "+5", "99999999999999999999999"] {
         assert_eq!(node.ha_exit_status(&["hold", wrong]), 64, "{wrong}");
     }
@@ -98,6 +101,7 @@ fn hold_freezes_the_role_and_the_health() {
     let (node, _service) = start_healthy_active_master();
     assert_succeeds(&node, &["hold", "600", "test"]);
     assert_succeeds(&node, &["master-exited"]);
+
     // Nothing changes if keepalived stops or requests another role.
     for (command, argument) in [("stop-all", ""), ("notify", "backup"), ("notify", "fault")] {
         assert_succeeds(&node, &[command, argument]);
@@ -108,6 +112,7 @@ fn hold_freezes_the_role_and_the_health() {
             "{command} {argument}"
         );
     }
+
     // The health that keepalived tracks changes in neither direction.
     node.set_drbd_state("cs:StandAlone ro:Primary/Unknown ds:Diskless/Outdated C r-----");
     assert_stays_true(&node, "it is healthy", |n| n.read("run/health") == "0\n");

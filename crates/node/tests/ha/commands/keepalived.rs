@@ -39,6 +39,7 @@ fn first_backup_notification_leaves_the_role_undecided() {
         node.notify(state);
         assert_eq!(node.read("run/wish").trim(), requested_role, "{state}");
     }
+
     assert!(
         node.read("log").starts_with("notify backup: requested role none -> undecided\n"),
         "{}",

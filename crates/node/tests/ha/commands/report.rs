@@ -30,6 +30,7 @@ fn the_report_has_every_key_in_its_order() {
                   space=\n\
                   holding=no\n\
                   witnesses=0\n";
+
     let more = "fault_left=\n\
                 hold_left=\n\
                 hold_by=\n\
@@ -63,6 +64,7 @@ fn report_shows_faults_and_failed_units_without_a_running_agent() {
         "Warning: The unit file of mfs-ha.service changed on disk.\nfailed\n",
     );
     node.write("proc/mounts", &format!("/dev/sdb {} xfs rw 0 0\n", node.path("data").display()));
+
     let report = node.ha_stdout(&["report"]);
     let keys = [
         "role",
@@ -76,6 +78,7 @@ fn report_shows_faults_and_failed_units_without_a_running_agent() {
         "agent",
         "lacks",
     ];
+
     let expected = [
         "unknown",
         "Unknown",
@@ -88,6 +91,7 @@ fn report_shows_faults_and_failed_units_without_a_running_agent() {
         "failed",
         "port 9421 is taken",
     ];
+
     assert_eq!(keys.map(|key| value_of_key(&report, key)), expected);
     assert!(
         (7..20).contains(&value_of_key(&report, "lost_since").parse::<u32>().unwrap()),
@@ -162,6 +166,7 @@ fn drbd_event_handlers_raise_alerts() {
     ] {
         assert_succeeds(&node, &["drbd-event", handler]);
     }
+
     assert_eq!(node.ha_exit_status(&["drbd-event", "surprise"]), 64);
     let alerts = raised_alerts(&node);
     assert_eq!(alerts.len(), 5);

@@ -38,6 +38,7 @@ fn mounted_side_is_read_in_place() {
     node.write("data/mfs/metadata.mfs.back.1", "MFSM 2.0 without its end");
     node.write("data/mfs/changelog.1.mfs", "17: 1700000000|CREATE(1,a)\n");
     node.write("data/mfs/changelog.0.mfs", "18: 1700000001|CREATE(1,b)\n19: 17000");
+
     let side = node.ha_stdout(&["side"]);
     let keys: Vec<&str> = side.lines().map_while(|line| Some(line.split_once('=')?.0)).collect();
     let expected = "node time role connection disk peer_role peer_disk mounted listening vip hold \
@@ -119,6 +120,7 @@ fn saved_copy_is_complete_named_by_its_content_and_found_again() {
     let first = save();
     let dir = value_of_key(&first, "saved");
     assert!(first.contains(" 1 metadata.mfs\n") && !first.contains("stats"), "{first}");
+
     // Operators verify the copy with sha256sum, from whose output its name is derived.
     let sums = "sha256sum -c --quiet SHA256SUMS && sha256sum metadata* changelog* | sha256sum | \
                 cut -c 1-12";
@@ -131,15 +133,18 @@ fn saved_copy_is_complete_named_by_its_content_and_found_again() {
             String::from_utf8_lossy(&content).trim()
         )
     );
+
     let mode = |path: &str| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(&dir), mode(&format!("{dir}/metadata.mfs"))), (0o700, 0o600));
     assert_eq!(save(), first, "the same again is the same copy");
     assert_eq!(node.ha_stdout(&["saved-side"]), first);
+
     // Different content gives a different copy, and a damaged copy does not count.
     node.write("data/mfs/metadata.mfs", "y");
     let second = save();
     assert_ne!(second, first);
     assert_eq!(node.ha_stdout(&["saved-side"]), second);
+
     node.write("data/mfs/metadata.mfs", "x");
     assert_eq!((save(), node.ha_stdout(&["saved-side"])), (first.clone(), first));
     fs::write(format!("{dir}/metadata.mfs"), "damaged").unwrap();

@@ -25,6 +25,7 @@ fn yielding_node_is_unhealthy_until_its_peer_is_primary() {
     assert_succeeds(&node, &["yield", "60", "run-7"]);
     assert_eq!(node.read("run/health"), "1\n", "keepalived sees it without waiting for a look");
     assert_stays_true(&node, "the service leaves it unfit", |n| n.read("run/health") == "1\n");
+
     let output = node.run_ha(&["check"]);
     assert!(
         !output.status.success()
@@ -33,6 +34,7 @@ fn yielding_node_is_unhealthy_until_its_peer_is_primary() {
         lossy_text(&output.stdout)
     );
     assert_eq!(["yield", "switchover"].map(|key| node.status_value(key)), ["run-7", "node2 run-7"]);
+
     node.expect_code("run/why", agent_status::UnhealthyReason::Switchover);
     step_down(&node);
     assert_ne!(node.ha_exit_status(&["check"]), 0, "its peer is about to take over");
@@ -93,11 +95,13 @@ fn yield_is_refused_when_it_is_unsafe() {
     refused(&node, "a promotion or demotion is in progress");
     std::fs::remove_file(node.path("run/busy")).unwrap();
     assert_succeeds(&node, &["hold", "60", "patching"]);
+
     refused(&node, "automatic failover is paused (patching)");
     assert_succeeds(&node, &["unhold"]);
     for seconds in ["", "x", "601", "-1"] {
         assert_eq!(node.ha_exit_status(&["yield", seconds, "x"]), 64);
     }
+
     // If it became unhealthy without the marker `serve-on`, it would step down before the peer is
     // elected.
     let output = node.run_with_full_run_dir(
@@ -164,6 +168,7 @@ fn the_timeline_names_every_step_in_order() {
     assert_succeeds(&node, &["yield", "60", "x"]);
     step_down(&node);
     node.wait_until("it is done", |n| !n.exists("run/busy"));
+
     let timeline = node.ha_stdout(&["timeline"]);
     let mut lines = timeline.lines();
     let now: u64 = lines.next().unwrap().strip_prefix("now ").unwrap().parse().unwrap();
@@ -172,6 +177,7 @@ fn the_timeline_names_every_step_in_order() {
         .map(|(at, step)| (at.parse().unwrap(), step))
         .collect();
     assert!(marks.is_sorted_by_key(|(at, _)| *at) && marks.last().unwrap().0 <= now);
+
     let steps: Vec<&str> = marks.iter().map(|(_, step)| *step).collect();
     let expected =
         ["yield: begin", "demote: begin", "demote: mfsmaster stopped", "demote: 127.0.0.9 removed"];

@@ -64,6 +64,7 @@ fn secondary_is_read_unless_it_receives_writes_from_its_peer() {
         node.read("calls").contains(&format!("blockdev --getsz {}\n", node.path("lv").display())),
         "without drbdadm's warning"
     );
+
     for state in [
         "cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----",
         "cs:SyncTarget ro:Secondary/Secondary ds:Inconsistent/UpToDate C r-----",
@@ -116,10 +117,12 @@ fn open_volume_needs_a_hold_and_starts_neither_vip_nor_mfsmaster() {
         ["role", "mounted", "vip", "listening"].map(|key| node.status_value(key)),
         ["Primary", "yes", "no", "no"]
     );
+
     // The command is idempotent, and `demote` undoes it.
     assert_succeeds(&node, &["open-volume"]);
     assert_succeeds(&node, &["demote"]);
     assert_eq!(["role", "mounted"].map(|key| node.status_value(key)), ["Secondary", "no"]);
+
     // It needs the votes like any other promotion.
     node.write("primary-fails", "no majority");
     node.assert_refuses(&["open-volume"], "no majority");

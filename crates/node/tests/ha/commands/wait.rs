@@ -29,12 +29,14 @@ fn each_state_requires_all_of_its_conditions() {
     );
     assert_succeeds(&node, &["stay-down", "0"]);
     assert_eq!(reached_states(&node), ["standby", "down"]);
+
     node.write("run/busy", "");
     assert_eq!(reached_states(&node), ["standby"]);
     node.set_serving();
     let node = with_fake_mfsmaster(node);
     node.notify("master");
     assert_eq!(reached_states(&node), ["elected", "primary"], "the promotion is not over");
+
     std::fs::remove_file(node.path("run/busy")).unwrap();
     assert_eq!(reached_states(&node), ["elected", "primary", "serving"]);
     node.set_in_sync("Secondary/Secondary");

@@ -71,6 +71,7 @@ fn standby_contacts_the_witnesses_only_after_the_primarys_head_start() {
         let head_start = if waits && lost_ago == 0 { 3 } else { 60 };
         node.add_settings(&format!("FENCE_HANDICAP_CENTIS={head_start}00"));
         node.set_peer_lost(role);
+
         let lost = uptime_seconds(&node) - lost_ago;
         node.write("run/lost", &format!("{lost} {lost}00\n"));
         let _fence = node.spawn_ha(&["fence"]);
@@ -215,14 +216,17 @@ fn votes_are_released_only_when_both_disks_are_in_sync() {
         wait_for_ticks(&node1, 1);
         assert!(node1.exists("var/holding"));
     }
+
     wait_for_log(&node1, "votes kept: SyncSource UpToDate/Inconsistent");
     witnesses.set_unreachable(3, true);
     node1.set_in_sync("Primary/Secondary");
     assert_exit_status(&node1, &["unfence"], 0);
+
     node1.wait_until("the votes are given back", |n| {
         !n.exists("var/holding") && witnesses.vote_holders() == ["-", "-", "node1"]
     });
     wait_for_log(&node1, "votes released (2 of 3)");
+
     // The remaining vote would block the peer.
     witnesses.set_unreachable(3, false);
     witnesses.wait_until_all_vote_for(&node1, "-");
@@ -277,6 +281,7 @@ fn active_master_alerts_when_the_witness_quorum_is_lost_and_restored() {
             .map(|name| node.read(&format!("alerts/{name}")))
             .collect::<String>()
     };
+
     node1.set_serving();
     witnesses.set_unreachable(2, true);
     witnesses.set_unreachable(3, true);
@@ -287,6 +292,7 @@ fn active_master_alerts_when_the_witness_quorum_is_lost_and_restored() {
     wait_for_file_content(&node1, "run/minority", "once");
     wait_for_ticks(&node1, 7);
     assert!(!alerts(&node1).contains("witnesses-lost"), "it may be a moment's silence");
+
     node1.write("run/minority-grace", "1\n");
     node1.wait_until("it is told", |n| {
         alerts(n).contains("critical\nwitnesses-lost\n1 of 3 witnesses answer, no majority")

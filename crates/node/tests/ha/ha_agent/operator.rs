@@ -11,11 +11,13 @@ fn seize_needs_the_confirmation_a_lost_peer_and_a_quorum() {
         let _service = start(&node2);
         assert_exit_status(&node2, &["seize"], 64);
         assert_fence_status(&node2, 1);
+
         witnesses.set_all_unreachable(true);
         node2.assert_refuses(&SEIZE, "mfs-ha: seize: no majority of the witnesses answered");
         witnesses.set_all_unreachable(false);
         assert_eq!(node2.ha_stdout(&SEIZE), "this node has the votes\n");
         assert!(witnesses.vote_holders() == ["node2"; 3] && node2.exists("var/holding"));
+
         wait_for_log(&node2, "votes forced by hand (3 of 3)");
         assert_fence_status(&node2, 4);
         node2.set_in_sync("Secondary/Primary");
@@ -42,15 +44,18 @@ fn seize_without_witnesses_reaches_them_later_and_the_previous_master_gives_way(
     assert_eq!(node2.ha_stdout(&SEIZE_WITHOUT_WITNESSES), "this node continues alone\n");
     assert_eq!(node2.read("var/forced"), node2.read("var/holding"));
     assert_fence_status(&node2, 4);
+
     wait_for_log(&node2, "fence: a person has confirmed that the peer is dead");
     node2.set_peer_lost("Primary");
     let _node2_agent = start_agent(&node2);
     witnesses.set_all_unreachable(false);
     witnesses.wait_until_all_vote_for(&node2, "node2");
     node2.wait_until("the witnesses have it", |n| !n.exists("var/forced"));
+
     let service = start_agent(&node1);
     wait_for_file_content(&node1, "run/health", "1");
     wait_for_file_content(&node1, "run/serving", "0");
+
     // From now on it remembers that without the witnesses.
     witnesses.set_all_unreachable(true);
     drop(service);
@@ -58,6 +63,7 @@ fn seize_without_witnesses_reaches_them_later_and_the_previous_master_gives_way(
         node1.ha_stdout(&["check"]),
         "not healthy: the witnesses name node2: a person let it take over\n"
     );
+
     // Votes that it obtains later count again.
     witnesses.set_all_unreachable(false);
     assert_exit_status(&node1, &SEIZE, 0);
@@ -105,6 +111,7 @@ fn force_primary_needs_the_confirmation_and_the_votes() {
         "force-primary: refused: this node does not hold the votes (seize)",
     );
     assert_exit_status(&node1, &SEIZE, 0);
+
     for (state, reason) in [
         ("Unconfigured", "force-primary: resource mfs is not up"),
         (
@@ -119,6 +126,7 @@ fn force_primary_needs_the_confirmation_and_the_votes() {
         node1.set_drbd_state(&format!("cs:{state} C r-----"));
         node1.assert_refuses(&FORCE, reason);
     }
+
     assert_eq!(count_calls(&node1, "drbdadm"), 0);
     node1.set_drbd_state("cs:WFConnection ro:Secondary/Unknown ds:Consistent/DUnknown C r-----");
     node1.write("var/unsure", "yes\n");
@@ -153,6 +161,7 @@ fn decline_doubles_the_fault_duration_until_faults_are_cleared() {
                 node.read("log")
             );
         }
+
         assert_eq!(
             (node.read("run/health").as_str(), node.status_value("fault").as_str()),
             ("1\n", "declined: switchover undone")
@@ -161,6 +170,7 @@ fn decline_doubles_the_fault_duration_until_faults_are_cleared() {
         assert_exit_status(&node, &["clear-fault"], 0);
         assert_exit_status(&node, &["check"], 0);
         assert_exit_status(&node, &["decline"], 0);
+
         wait_for_log(&node, "fault for 20 s: declined: by hand");
         node.set_serving();
         node.assert_refuses(&["decline"], "decline: refused: this node is Primary");

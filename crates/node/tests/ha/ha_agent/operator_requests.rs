@@ -47,12 +47,14 @@ fn assert_all_commands_work(node: &MasterSandbox) {
         &[("var/down", "# new rack\nann@desk\n#\n")],
         &[("var/down", ""), ("var/came-back", "#\n")],
     ];
+
     for (args, files) in ALL_COMMANDS.into_iter().zip(expected_files) {
         assert_exit_status(node, args, 0);
         for (file, content) in files {
             assert_eq!(mask_numbers(&node.read(file)), *content, "{file} after {args:?}");
         }
     }
+
     let log = mask_numbers(&node.read("log"));
     let is_about_command = |line: &&str| {
         ["automatic failover", "pause", "yield", "stay-down", "come-back"]
@@ -68,6 +70,7 @@ fn assert_all_commands_work(node: &MasterSandbox) {
         "stay-down: stopped on purpose since #-#-#T#:#:#Z by ann@desk: new rack",
         "come-back: this node may serve and take over again",
     ];
+
     // The demotion that `stay-down` begins logs the state of the metadata, unless `come-back`
     // overtakes it.
     let lines = log.lines().filter(|line| !line.starts_with("stay-down: metadata: "));
@@ -132,6 +135,7 @@ fn commands_do_not_wait_for_an_older_agent_and_wake_it() {
                 }
             });
         }
+
         let started_at = Instant::now();
         assert_all_commands_work(&node);
         // Waiting for the lock or for a heartbeat would take at least three seconds for each
@@ -170,12 +174,14 @@ fn the_agent_keeps_working_while_the_stop_marker_waits_for_the_disk() {
     for path in &temp_files {
         mknodat(CWD, path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
     }
+
     node.write("var/stored", "whole 3 of an earlier stop\n");
     let mut stay_down = node.spawn_ha(&["stay-down", "1"]);
     node.wait_until("the write begins", |n| !n.exists("var/stored"));
     wait_for_ticks(&node, 5);
     assert_exit_status(&node, &["check"], 0);
     assert!(stay_down.0.try_wait().unwrap().is_none() && !node.exists("var/down"));
+
     // A pipe cannot be synced, so the write fails once it continues.
     node.wait_until("the write ends", |_| {
         temp_files

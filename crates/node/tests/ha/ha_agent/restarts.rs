@@ -66,6 +66,7 @@ fn agent_replaces_the_legacy_scripts_without_disturbing_keepalived() {
         ]) {
             node.write(file, &format!("{text}\n"));
         }
+
         assert_files_untouched(&node, &KEEPALIVED_FILES, || {
             assert_agent_start_changes_nothing(&node)
         });
@@ -80,6 +81,7 @@ fn agent_restart_keeps_the_votes_and_a_switchover_in_progress() {
     assert_files_untouched(&node1, &[&KEEPALIVED_FILES[..], &["var/holding"]].concat(), || {
         assert_agent_start_changes_nothing(&node1)
     });
+
     let (node, service) = start_elected_master("");
     assert_exit_status(&node, &["yield", "120", "run-1"], 0);
     node.notify_and_reconcile("fault");
@@ -91,6 +93,7 @@ fn agent_restart_keeps_the_votes_and_a_switchover_in_progress() {
         &[&KEEPALIVED_FILES[..], &["run/yield", "run/switchover"]].concat(),
         || assert_agent_start_changes_nothing(&node),
     );
+
     let _service = start_agent(&node);
     assert_exit_status(&node, &["let-go"], 0);
     node.wait_until("it steps down", |n| drbd_role(n) == "Secondary");
@@ -120,6 +123,7 @@ fn interrupted_promotion_and_demotion_resume_after_an_agent_restart() {
     node.notify("master");
     wait_for_file_content(&node, "unit", "active");
     drop(service);
+
     let service = start_agent(&node);
     wait_for_ticks(&node, 4);
     assert!(
@@ -127,6 +131,7 @@ fn interrupted_promotion_and_demotion_resume_after_an_agent_restart() {
         "it loads: {}",
         node.read("log")
     );
+
     node.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A x\n");
     wait_for_log(&node, "promote: this node is active");
     node.write("umount-fails", "");
@@ -134,6 +139,7 @@ fn interrupted_promotion_and_demotion_resume_after_an_agent_restart() {
     node.wait_until("it unmounts", |n| count_calls(n, "umount") > 0);
     drop(service);
     std::fs::remove_file(node.path("umount-fails")).unwrap();
+
     // That was not keepalived's first notification, so no election is awaited.
     node.add_settings("SETTLE=600");
     let _service = start_agent(&node);
@@ -156,14 +162,17 @@ fn fence_handler_decides_by_itself_if_the_agent_dies_or_hangs() {
                 .unwrap()
                 .success()
         );
+
         // A new agent waits for the process that is deciding.
         node1.wait_until("the handler decides", |n| {
             n.read("log").matches("fence: asked as").count() == 2
         });
+
         let _new_agent = node1.spawn_agent();
         wait_for_log(&node1, "waits for another mfs-ha");
         witnesses.set_all_unreachable(false);
         assert_eq!(fence.0.wait().unwrap().code(), Some(4), "{}", node1.read("log"));
+
         drop(service);
         node1.wait_until("the new one begins", |n| n.read("log").matches("begins\n").count() == 2);
         assert_eq!(node1.status_value("holding"), "yes");
@@ -187,10 +196,12 @@ fn resumed_agent_does_not_self_fence_a_master_that_got_the_votes_meanwhile() {
                 .success()
         )
     };
+
     wait_for_log(&node1, "fence: asked as Primary");
     signal("-STOP");
     witnesses.set_all_unreachable(false);
     assert_eq!(fence.0.wait().unwrap().code(), Some(4), "{}", node1.read("log"));
+
     // This file keeps the agent of the legacy scripts from releasing the votes.
     assert!(node1.read("run/claiming").ends_with(&format!(" {}", node1.read("var/holding"))));
     witnesses.set_all_unreachable(true);
@@ -224,10 +235,12 @@ fn manual_command_waits_for_all_steps_of_a_demotion() {
     node.notify("backup");
     node.wait_until("the address is being removed", |n| count_calls(n, "ip addr del") > 0);
     assert_eq!(node.ha_exit_status(&["hold", "600"]), 0);
+
     let mut open = node.spawn_ha(&["open-volume"]);
     wait_for_ticks(&node, 1);
     node.write("go", "");
     assert!(open.0.wait().unwrap().success(), "{}", node.read("log"));
+
     wait_for_log(&node, "demote: done");
     assert_eq!(
         (node.status_value("role"), node.status_value("mounted")),
@@ -252,6 +265,7 @@ fn agent_waits_while_a_manual_command_holds_the_lock() {
         "{}",
         node.read("log")
     );
+
     drop(lock);
     wait_for_log(&node, "promote: this node is active");
     node.wait_until("the mark is gone", |n| !n.exists("run/busy"));
@@ -355,6 +369,7 @@ fn votes_count_on_a_full_disk_and_a_stale_record_on_a_read_only_disk_is_ignored(
         "$HA fence; echo $?",
         &holding("yes"),
     ];
+
     assert_eq!(
         node1.run_with_full_dir("var", 64, &script.join("\n")),
         "4\n0\n4\n",

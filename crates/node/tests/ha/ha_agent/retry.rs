@@ -76,6 +76,7 @@ fn drbd_is_reconnected_after_a_refusal_but_not_after_an_operators_disconnect() {
         ("on hold", false, "token", REFUSED_KERNEL_LOG, true, "999999999 a person works"),
         ("it connects", true, "token", REFUSED_KERNEL_LOG, true, ""),
     ];
+
     let cases = cases.map(|(description, connects, votes, kernel_log, waited, hold)| {
         let node = standby_with_kernel_log();
         node.write("kernel", kernel_log);
@@ -174,6 +175,7 @@ fn drbd_is_reconnected_when_the_node_address_returns_however_late() {
         ("the kernel has forgotten it meanwhile", true, BIND_FAILED_KERNEL_LOG, "", true),
         ("it connects", true, BIND_FAILED_KERNEL_LOG, BIND_FAILED_KERNEL_LOG, true),
     ];
+
     let cases = cases.map(|(description, connects, first, then, back)| {
         let node = standby_with_kernel_log();
         let addresses = node.read("addresses");
@@ -204,6 +206,7 @@ fn stuck_keepalived_is_restarted_only_on_a_healthy_standby() {
         ("it has ended", true, ("run/wish", "stop")),
         ("it is deaf", true, ("run/wish", "fault")),
     ];
+
     let cases = cases.map(|(description, restarts, (file, text))| {
         let node = standby_with_kernel_log();
         node.write("run/wish", "fault\n");
@@ -226,6 +229,7 @@ fn elected_standby_waits_for_its_peer_only_while_the_peer_saves_metadata() {
             &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n    ns:0 nr:{count}\n"),
         );
     };
+
     receives(0);
     let _service = start_agent(&node);
     node.notify("master");
@@ -233,6 +237,7 @@ fn elected_standby_waits_for_its_peer_only_while_the_peer_saves_metadata() {
         receives(count);
         wait_for_ticks(&node, 1);
     }
+
     assert_eq!(node.status_value("fault"), "");
     wait_for_log(&node, "promotion failed: the peer stays primary");
     node.expect_code("run/fault", FaultKind::PeerStaysPrimary);

@@ -57,10 +57,12 @@ fn stop_all_returns_when_the_node_is_passive_but_stops_nothing_on_hold() {
         node.write("run/wish", "master\n");
         let _service = start(&node);
         assert_exit_status(&node, &["hold", "600", "test"], 0);
+
         node.notify_and_reconcile("fault");
         assert_exit_status(&node, &["stop-all"], 0);
         assert_exit_status(&node, &["check"], 0);
         assert_eq!(drbd_role(&node), "Primary");
+
         wait_for_log(&node, "reconcile: automatic failover is paused (test)");
         wait_for_log(&node, "stop-all: automatic failover is paused (test): nothing is stopped");
         node.notify("master");
@@ -103,6 +105,7 @@ fn crashed_mfsmaster_is_restarted_in_place_only_once() {
         (node.status_value("fault").as_str(), node.read("run/health").as_str()),
         ("", "0\n")
     );
+
     simulate_mfsmaster_crash(&node);
     assert_eq!(node.status_value("fault"), "mfsmaster stopped unexpectedly (signal killed/KILL)");
     assert_eq!(node.read("run/health"), "1\n");
@@ -173,6 +176,7 @@ fn vote_holder_keeps_serving_until_it_is_elected_again() {
         wait_for_log(&node1, &format!("{reason}: serving on for 15 s at most"));
         node1.notify_and_reconcile("master");
     }
+
     assert_eq!(count_calls(&node1, "systemctl stop"), 0);
     // It does step down if it was the suspended master and its peer has the votes.
     assert_exit_status(&standby_with_lost_peer(&witnesses), &SEIZE, 0);
@@ -291,10 +295,12 @@ fn check_reports_the_health_for_each_drbd_state() {
             node.fake_program("dmesg", ":");
             node.write("addresses", &node.read("addresses"));
             node.set_drbd_state(&format!("cs:{state} C r-----"));
+
             // The HA agent writes this marker on its first tick.
             if state.contains("ds:Outdated") {
                 node.write("var/older", "yes\n");
             }
+
             let _service = start(&node);
             let out = node.run_ha(&["check"]);
             let expected = if reason.is_empty() {

@@ -56,11 +56,13 @@ fn drbd_starts_at_boot_only_after_the_check_and_commands_create_no_checkpoint() 
     let checkpoint = node.read("var/checkpoint");
     witnesses.set_all_unreachable(true);
     assert_exit_status(&node, &["bring-up"], 0);
+
     node.assert_refuses(
         &["before-drbd"],
         "neither the peer nor a majority of the witnesses has answered",
     );
     assert_eq!(count_calls(&node, "drbdadm adjust"), 0);
+
     witnesses.set_all_unreachable(false);
     assert_exit_status(&node, &["before-drbd"], 0);
     assert_exit_status(&node, &["bring-up"], 0);
@@ -80,10 +82,12 @@ fn a_rolled_back_disk_stays_down_until_it_is_copied_from_the_serving_peer() {
         (node.read("var/rolled-back"), reported_rollback(&node)),
         (format!("{}\n", (1u64 << 32) + 10), "disk".to_owned())
     );
+
     for command in [&["before-drbd"][..], &["promote"], &["force-primary", "I-ACCEPT-THE-LOSS"]] {
         node.assert_refuses(command, "the DRBD disk was rolled back");
     }
     node.assert_refuses(&DISCARD, "mfs-ha.service does not run");
+
     let _service = start_agent(&node);
     node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
     node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
@@ -119,18 +123,22 @@ fn a_disk_behind_the_checkpoint_of_the_peer_stays_down_until_an_operator_keeps_i
     let node = booted_master(&witnesses, 30, 20);
     let peer = witnesses.create_master("node1");
     connect_peer_channel(&peer, &node);
+
     let offset = peer.set_disk_position(40);
     let _peer_service = start_agent(&peer);
     wait_for_file_content(&peer, "var/checkpoint", &format!("1 7 {offset} {offset}"));
     wait_for_ticks(&peer, 2);
+
     let service = start_agent(&node);
     node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
     assert_eq!(count_calls(&node, "drbdadm adjust"), 0);
     assert_exit_status(&node, &KEEP, 0);
+
     // After a reboot, the kept disk is still behind.
     drop(service);
     fs::remove_dir_all(node.path("run")).unwrap();
     node.write("calls", "");
+
     let _service = start_agent(&node);
     node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
     assert_eq!(reported_rollback(&node), "no");
@@ -320,6 +328,7 @@ fn a_rolled_back_system_disk_needs_no_resync() {
         )
         .unwrap();
     }
+
     let _service = start_agent(&node);
     node.wait_until("DRBD comes up", |n| {
         count_calls(n, "drbdadm adjust") > 0 && n.exists("var/unsure")
@@ -328,6 +337,7 @@ fn a_rolled_back_system_disk_needs_no_resync() {
         (reported_rollback(&node).as_str(), count_calls(&node, "drbdadm -- --force")),
         ("system", 0)
     );
+
     node.set_in_sync("Secondary/Primary");
     node.wait_until("it is over", |n| reported_rollback(n) == "no");
 }
@@ -345,6 +355,7 @@ fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
         if is_drbd_9 {
             node.write("proc/drbd", "version: 9.3.3 (api:2/proto:118-124)\n");
         }
+
         let _service = start_agent(&node);
         wait_for_log(&node, "the DRBD disk of this node was rolled back");
         assert_exit_status(&node, &command[..2], 64);
@@ -353,6 +364,7 @@ fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
             node.assert_refuses(&command, "no access to the disk");
             fs::remove_file(node.path("primary-fails")).unwrap();
         }
+
         node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
         assert_eq!(count_calls(&node, "drbdadm adjust"), 0);
         node.write("calls", "");
@@ -360,6 +372,7 @@ fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
         assert!(
             !node.exists("var/rolled-back") && node.read("var/checkpoint").starts_with("1005 ")
         );
+
         node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
         let calls = node.read("calls");
         let calls: Vec<&str> = calls
@@ -384,10 +397,12 @@ fn a_disk_that_is_kept_during_a_hold_comes_up_and_then_serves_with_the_votes() {
     node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
     assert_exit_status(&node, &["hold", "3600", "restore-meta"], 0);
     assert_exit_status(&node, &KEEP, 0);
+
     node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
     node.set_drbd_state(REFUSED_BY_PEER);
     // The operator's decision outlasts the agent that has received it.
     drop(service);
+
     let _service = start_agent(&node);
     assert_exit_status(&node, &["unhold"], 0);
     wait_for_file_content(&node, "run/health", "0");

@@ -32,6 +32,7 @@ fn node_with_a_diskless_peer_holds_the_votes_in_either_role_until_both_are_in_sy
         let node2 = witnesses.create_master("node2");
         node1.set_drbd_state(&format!("cs:Connected ro:{roles} ds:UpToDate/{peer_disk} C r-----"));
         node1.write("run/hold", "999999999 a person works\n");
+
         let _service = start_agent(&node1);
         witnesses.wait_until_all_vote_for(&node1, "node1");
         wait_for_log(
@@ -42,10 +43,12 @@ fn node_with_a_diskless_peer_holds_the_votes_in_either_role_until_both_are_in_sy
         );
         node2.set_drbd_state(CONSISTENT_WITHOUT_PEER);
         assert_fence_status(&node2, 1);
+
         node1
             .set_drbd_state(&format!("cs:SyncSource ro:{roles} ds:UpToDate/Inconsistent C r-----"));
         wait_for_ticks(&node1, 2);
         assert!(node1.exists("var/holding"));
+
         node1.set_in_sync(roles);
         witnesses.wait_until_all_vote_for(&node1, "-");
     }
@@ -62,6 +65,7 @@ fn a_booting_master_learns_from_its_peer_that_the_newest_data_are_on_a_failed_di
     witnesses.set_all_unreachable(true);
     node1.write("var/newest", "node2 has older data\n");
     node1.set_drbd_state("cs:WFConnection ro:Secondary/Unknown ds:Diskless/Outdated C r-----");
+
     let service1 = start_agent(&node1);
     wait_for_ticks(&node1, 2);
     node2.set_drbd_state("cs:Unconfigured");
@@ -81,12 +85,14 @@ fn newest_data_are_recorded_without_witnesses_and_the_votes_are_claimed_later() 
     let node1 = witnesses.create_master("node1");
     witnesses.set_all_unreachable(true);
     node1.set_drbd_state("cs:WFConnection ro:Primary/Unknown ds:UpToDate/Outdated C r-----");
+
     let service = start_agent(&node1);
     wait_for_file_content(&node1, "var/newest", "node2 has older data");
     drop(service);
     std::fs::remove_dir_all(node1.path("run")).unwrap();
     witnesses.set_all_unreachable(false);
     node1.set_drbd_state("cs:Connected ro:Secondary/Secondary ds:Diskless/UpToDate C r-----");
+
     let _service = start_agent(&node1);
     witnesses.wait_until_all_vote_for(&node1, "node1");
     assert!(node1.exists("var/newest") && !node1.exists("var/older"));
@@ -138,12 +144,14 @@ fn stale_data_are_not_served_after_a_disk_failed_and_came_back() {
         );
         node1.expect_code("run/fault", FaultKind::PeerHasNewerData);
     }
+
     node1.write("run/wish", "fault\n");
     assert_exit_status(&node1, &["clear-fault"], 0);
     assert_eq!(
         node1.ha_stdout(&["check"]),
         "not healthy: the disk of node2 has newer data than this one\n"
     );
+
     node1.expect_code("run/why", UnhealthyReason::PeerHasNewerData);
     assert_eq!(witnesses.vote_holders(), ["-"; 3]);
     node1.set_in_sync("Secondary/Secondary");
@@ -183,6 +191,7 @@ fn stale_data_are_not_served_when_the_peer_is_diskless() {
         "{}",
         node2.read("log")
     );
+
     node2.expect_code("run/fault", FaultKind::PeerDiskMissing);
     node2.expect_code("run/why", UnhealthyReason::Fault(FaultKind::PeerDiskMissing));
     assert_eq!(count_calls(&node2, "drbdadm primary"), 0);

@@ -132,6 +132,7 @@ fn health_does_not_expire_without_a_lease_or_after_another_version_was_installed
     let (downgraded, agent, _guard) = guarded_master();
     let wrapper = File::options().write(true).open(downgraded.path("mfs-ha")).unwrap();
     wrapper.set_modified(SystemTime::now() + Duration::from_secs(5)).unwrap();
+
     // The agent renews its lease until it is replaced.
     wait_for_ticks(&downgraded, 3);
     drop(agent);
@@ -198,6 +199,7 @@ fn an_unusable_watchdog_device_is_reported_once_and_the_master_serves() {
             fs::create_dir_all(node.path("sys/class/watchdog/watchdog0")).unwrap();
             node.write("sys/class/watchdog/watchdog0/nowayout", "1\n");
         }
+
         let _agent = start_agent(&node);
         wait_for_file_content(&node, "run/health", "0");
         wait_for_ticks(&node, 2);
@@ -250,6 +252,7 @@ fn a_state_file_that_hangs_counts_as_unreadable_and_does_not_stop_the_loop() {
     let _agent = start_agent(&node);
     wait_for_file_content(&node, "run/health", "0");
     node.write("leased", "no\n");
+
     let hold_file = "$SIG{IO} = 'IGNORE'; open(F, '+<', $ARGV[0]) && fcntl(F, 1024, 1) && \
                      rename($ARGV[0], $ARGV[1]) or die $!; sleep 60";
     let holder = ChildGuard(
@@ -259,12 +262,14 @@ fn a_state_file_that_hangs_counts_as_unreadable_and_does_not_stop_the_loop() {
             .spawn()
             .unwrap(),
     );
+
     wait_for_file_content(&node, "run/health", "1");
     assert!(
         node.read("run/why").contains("older: the disk does not answer"),
         "{}",
         node.read("run/why")
     );
+
     wait_for_ticks(&node, 2);
     drop(holder);
     wait_for_file_content(&node, "run/health", "0");

@@ -61,11 +61,13 @@ fn a_master_with_an_older_list_of_witnesses_gets_no_votes() {
     };
     node.wait_until("the epoch is stored", |_| (1..=3).all(has_epoch));
     assert!(node.ha_stdout(&["report"]).contains("witness_list_outdated=no\n"));
+
     drop(service);
     node.add_settings("WITNESS_EPOCH=1");
     let _service = start_agent(&node);
     assert_fence_status(&node, 1);
     assert_eq!(witnesses.vote_holders(), ["-"; 3]);
+
     node.wait_until("it is reported", |n| {
         n.ha_stdout(&["report"]).contains("witness_list_outdated=yes\n")
     });
@@ -79,6 +81,7 @@ fn witnesses_of_the_first_release_vote_and_confirm_checkpoints() {
         include_str!("../../../../../tests/fixtures/released/mfs-witness"),
         3,
     );
+
     // This is the record that a newer witness leaves behind at a downgrade.
     fs::write(witnesses.path("w1/mfs"), "node2 token\n7 votes\n").unwrap();
     let node = witnesses.create_master("node1");
@@ -87,6 +90,7 @@ fn witnesses_of_the_first_release_vote_and_confirm_checkpoints() {
         node.ha_stdout(&["votes"]),
         "127.0.0.1: node2\n127.0.0.2: nobody\n127.0.0.3: nobody\n"
     );
+
     let _service = start_agent(&node);
     node.wait_until("a checkpoint is saved", |n| n.exists("var/checkpoint"));
     assert_fence_status(&node, 4);

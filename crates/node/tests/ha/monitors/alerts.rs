@@ -45,11 +45,13 @@ fn promotion_and_demotion_raise_alerts_with_their_reasons() {
         alert_after("fault", 1),
         "notice passive: stepped down: keepalived requests the role fault"
     );
+
     node.notify_and_reconcile("fault");
     assert!(
         alert_after("master", 2).starts_with("notice active"),
         "nothing happened, nothing is told"
     );
+
     node.write("run/switchover", "node2 run-7\n");
     assert_eq!(alert_after("stop", 3), "notice passive: stepped down: planned switchover to node2");
     // mfsctl was disconnected during that switchover, and this node became active again later.
@@ -76,6 +78,7 @@ fn promotion_alert_names_the_lost_peer() {
             node.set_peer_lost("Secondary");
             node.notify("master");
         }
+
         let active = wait_for_alert(&node, ROLE_CHANGE_KINDS, 0);
         assert!(
             active.starts_with("warning active")
@@ -107,6 +110,7 @@ fn faults_and_torn_changelog_tails_raise_alerts() {
     node.write("mount-fails", "");
     let _service = start_healthy_agent(&node);
     node.notify("master");
+
     let fault = wait_for_alert(&node, &["fault"], 0);
     let expected = "critical fault: neither serves nor takes over for 20 s: promotion failed: \
                     mount /dev/drbd0: wrong fs type";
@@ -115,11 +119,13 @@ fn faults_and_torn_changelog_tails_raise_alerts() {
         "{:?}",
         raised_alerts(&node)
     );
+
     let node = standby_with_inbox();
     node.set_serving();
     node.write("data/mfs/metadata.mfs", "MFSM NEW");
     node.write("data/mfs/changelog.0.mfs", "1: 1700000000|CREATE(1,2)\n2: 17000000");
     assert_eq!(node.ha_exit_status(&["before-master"]), 0);
+
     let expected = "warning torn-tail: metadata: an incomplete last line (11 bytes) was cut off \
                     from changelog.0.mfs at 26";
     assert!(raised_alerts(&node)[0].starts_with(expected), "{:?}", raised_alerts(&node));
@@ -136,10 +142,12 @@ fn changes_of_health_and_replication_raise_one_alert_each() {
     node.set_in_sync("Secondary/Primary");
     wait_for_alert(&node, &["healthy"], 1);
     drop(service);
+
     // A restarted agent repeats no alert.
     let _ = std::fs::remove_file(node.path("run/ready"));
     let _service = node.spawn_agent();
     node.wait_until("it has looked for a while", |n| n.exists("run/ready"));
+
     let alerts = raised_alerts(&node);
     let kinds: Vec<&str> = alerts.iter().map(|alert| alert_kind(alert)).collect();
     assert_eq!(
@@ -156,6 +164,7 @@ fn won_and_lost_votes_raise_alerts() {
     let kinds = ["votes-won", "votes-lost"];
     let node = with_alert_inboxes(witnesses.create_master("node1"));
     node.add_settings("WITNESS_WAIT=2 FENCE_WAIT=2");
+
     let _service = start_healthy_agent(&node);
     witnesses.set_all_unreachable(true);
     node.set_peer_lost("Secondary");
@@ -166,6 +175,7 @@ fn won_and_lost_votes_raise_alerts() {
         "{:?}",
         raised_alerts(&node)
     );
+
     let set_record = |record: &str| {
         (1..=3).for_each(|n| std::fs::write(witnesses.path(&format!("w{n}/mfs")), record).unwrap())
     };
@@ -180,6 +190,7 @@ fn won_and_lost_votes_raise_alerts() {
         "{:?}",
         raised_alerts(&node)
     );
+
     set_record("- -\n");
     node.wait_until("it has the votes", |n| n.ha_exit_status(&["fence"]) == 4);
     assert!(
@@ -204,14 +215,17 @@ fn repeatedly_refused_start_raises_one_alert_per_hour() {
         "{alert}"
     );
     assert_eq!(refused(), "");
+
     let note = node.read("run/told-start");
     let (at, reason) = note.split_once(' ').unwrap();
     node.write("run/told-start", &format!("{} {reason}", at.parse::<i64>().unwrap() - 3600));
     assert_eq!(refused(), alert);
+
     node.write("data/mfs/metadata.mfs", "MFSM NEW");
     assert_eq!(node.ha_exit_status(&["before-master"]), 0);
     std::fs::remove_file(node.path("data/mfs/metadata.mfs")).unwrap();
     assert_eq!(refused(), alert, "it had started meanwhile");
+
     node.write("proc/mounts", "");
     assert!(refused().contains("nothing is mounted on "), "another reason");
 }
@@ -231,6 +245,7 @@ fn setting_releasing_and_expiry_of_a_hold_raise_alerts() {
         wait_for_alert(&node, &kinds, 1),
         "notice hold-released: the pause of automatic failover has ended"
     );
+
     node.write("run/hold", "1 long ago\n");
     assert_eq!(
         wait_for_alert(&node, &kinds, 2),
@@ -299,6 +314,7 @@ fn crash_of_mfsmaster_during_a_hold_raises_a_critical_alert() {
         simulate_mfsmaster_exit(&node, result);
         (node, service)
     });
+
     let nodes: Vec<_> = nodes.collect();
     let (node, _) = &nodes[3];
     let alert = wait_for_alert(node, &["master-ended"], 0);

@@ -40,11 +40,13 @@ fn corruption_is_recorded_on_node_and_volume_and_alerted_after_each_boot() {
     let service = node.spawn_agent();
     log_xfs_corruption(&node, 2);
     assert!(wait_for_alert(&node, &["volume-corrupt"], 0).starts_with("critical volume-corrupt: "));
+
     node.wait_until("the volume has the record", |n| n.exists(VOLUME_RECORD));
     assert!(
         node.read(LOCAL_RECORD).ends_with(&format!(" node1 {XFS_REPORT}\n"))
             && node.read(LOCAL_RECORD) == node.read(VOLUME_RECORD)
     );
+
     drop(service);
     fs::remove_dir_all(node.path("run")).unwrap();
     node.write("dev/kmsg", "");
@@ -87,6 +89,7 @@ fn repair_clears_the_record_and_only_a_later_report_restores_it() {
         r#"! grep -q drbd0 "$PROC/mounts" || exit 1; [ "$1" != /dev/drbd0 ] || grep -q ^mount "$S/calls" || exit 2"#,
     );
     assert_eq!(node.ha_exit_status(&["repair-volume"]), 0, "{}", node.read("log"));
+
     node.assert_call_order(&["xfs_repair /dev/drbd0", "mount", "xfs_repair -n /dev/drbd0"]);
     assert!(!node.read("calls").contains("xfs_repair -L"), "the mount has replayed the log");
     assert!(
@@ -94,6 +97,7 @@ fn repair_clears_the_record_and_only_a_later_report_restores_it() {
             && !node.exists(VOLUME_RECORD)
             && alerts_of_kinds(&node, &["volume-repaired"]).len() == 1
     );
+
     drop(service);
     node.write("dev/kmsg", &node.read("dev/kmsg").replace("0x83", "0x84"));
     log_xfs_corruption(&node, 3);

@@ -44,6 +44,7 @@ fn benchmark_idle_agent(role: &str, agent: &ChildGuard) {
     let began = Instant::now();
     let before = processor_time(agent);
     std::thread::sleep(Duration::from_secs(seconds));
+
     let a_day = (processor_time(agent) - before).div_duration_f64(began.elapsed()) * 86_400.0;
     let status = std::fs::read_to_string(format!("/proc/{}/status", agent.0.id())).unwrap();
     let kib: f64 = status
@@ -187,6 +188,7 @@ fn cached_drbd_9_state_is_trusted_only_while_the_event_stream_runs() {
     set_drbd_9_state(&node, "Inconsistent");
     emit_drbd_event(&node, "change device name:mfs volume:0 minor:0 disk:Inconsistent");
     sees("Inconsistent");
+
     // The event stream ends, and no new one can be started for a while.
     node.write("no-listener", "");
     emit_drbd_event(&node, "end");

@@ -67,16 +67,19 @@ fn resource_is_brought_up_again_unless_an_operator_took_it_down() {
     package.wait_until("it is judged", |n| {
         n.read("log").contains("taken down by an upgrade of drbd-utils: bringing it up again")
     });
+
     let (unit, _service) = node_with_resource_taken_down(|n| n.write("unit-failed", ""));
     assert!(!was_adjusted(&package), "dpkg is not ready yet");
     package.wait_until("it is brought up", was_adjusted);
     unit.wait_until("it is brought up, and a person can take it down again", |n| {
         was_adjusted(n) && !n.exists("unit-failed")
     });
+
     // On Enterprise Linux 7 one unit has all resources.
     assert!(unit.read("calls").contains("is-failed drbd@mfs.service drbd.service"));
     assert!(!was_adjusted(&by_hand), "somebody took it down, then upgraded");
     assert!(!was_adjusted(&harmless), "that one takes nothing down");
+
     by_hand.set_in_sync("Secondary/Secondary");
     by_hand.wait_until("the next time is judged anew", |n| {
         n.exists("run/was-up") && n.read("run/was-up").trim().is_empty()
@@ -96,6 +99,7 @@ fn late_backing_disk_is_attached_once_but_a_dropped_one_is_not() {
         node.wait_until("it has looked", |n| n.exists("run/was-up"));
         (node, service)
     };
+
     let (dropped, _service) = diskless(&|n| n.set_in_sync("Secondary/Secondary"));
     dropped.wait_until("it is healthy", |n| n.read("run/health") == "0\n");
     dropped.set_drbd_state(DISKLESS);
@@ -106,6 +110,7 @@ fn late_backing_disk_is_attached_once_but_a_dropped_one_is_not() {
     present.wait_until("it is attached", was_adjusted);
     std::thread::sleep(std::time::Duration::from_secs(3));
     assert!(!was_adjusted(&late), "the volume is not there yet");
+
     late.write("volume", "");
     late.wait_until("it is attached", was_adjusted);
     assert_eq!(present.read("calls").matches("drbdadm adjust").count(), 1, "one attempt");
@@ -129,11 +134,13 @@ fn election_address_corrects_a_lost_notification_unless_the_peer_is_primary() {
         node.wait_until("it has looked", |n| n.exists("run/was-up"));
         (node, service)
     };
+
     let (unelected, _service) = with("backup", "Secondary/Secondary", "127.77.0.52");
     let (stopped, _service) = with("stop", "Secondary/Secondary", "127.77.0.51");
     let (stale_address, _service) = with("backup", "Secondary/Primary", "127.77.0.51");
     let (overtaken, _service) = with("backup", "Secondary/Secondary", "127.77.0.51");
     assert_eq!(overtaken.read("run/wish"), "backup\n", "one look may fall between");
+
     overtaken.wait_until("it is put right", |n| {
         n.read("log").contains("its message was lost: requested role backup -> master")
     });

@@ -39,6 +39,7 @@ pub fn start_liveness_fixture() -> LivenessFixture {
             }
         }
     });
+
     let node = MasterSandbox::active_master();
     node.set_listening_on(port);
     node.write("main-pid", "5000000\n");
@@ -100,6 +101,7 @@ fn a_master_that_hangs_again_is_a_fault_and_killed() {
             "run/restarted",
             &format!("{}\n", fixture.node.read("proc/uptime").split('.').next().unwrap()),
         );
+
         let _service = fixture.start_agent_then_stop_responding(state);
         fixture.node.wait_until("it is unhealthy", |n| n.read("run/health") == "1\n");
         assert!(
@@ -107,6 +109,7 @@ fn a_master_that_hangs_again_is_a_fault_and_killed() {
             "{}",
             fixture.node.read("run/fault")
         );
+
         fixture.node.wait_until("it is killed, without a word of keepalived", |n| {
             n.read("calls").contains("systemctl kill -s KILL")
         });
@@ -157,6 +160,7 @@ fn mfsmaster_that_hangs_during_a_hold_is_killed_only_after_it() {
     fixture.node.wait_until("it is healthy", |n| n.read("run/health") == "0\n");
     fixture.node.write("run/hold", "99999999 new switch\n");
     fixture.is_responding.store(false, Ordering::Relaxed);
+
     let before = fixture.queries_received();
     fixture
         .node
@@ -167,6 +171,7 @@ fn mfsmaster_that_hangs_during_a_hold_is_killed_only_after_it() {
             && !fixture.node.exists("run/fault")
     );
     assert_eq!(fixture.node.ha_exit_status(&["unhold"]), 0);
+
     fixture.node.wait_until("it is killed", |n| {
         n.read("calls").contains("systemctl kill -s KILL moosefs-master")
     });

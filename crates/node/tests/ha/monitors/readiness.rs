@@ -99,6 +99,7 @@ fn each_prerequisite_of_a_promotion_is_checked() {
             set_arp_replies(n, "127.0.0.102", &["02:00:00:00:00:01"]);
         }),
     ];
+
     for (expected, spoil) in cases {
         let node = ready_standby();
         spoil(&node);
@@ -109,17 +110,20 @@ fn each_prerequisite_of_a_promotion_is_checked() {
         );
         assert!(node.read("run/ready").ends_with(&lacking), "what status and gates read");
     }
+
     let node = ready_standby();
     set_arp_replies(&node, "127.0.0.9", &["02:00:00:00:00:0a", "02:00:00:00:00:0A"]);
     assert_eq!(readiness_problems(&node), "", "one machine answers twice");
     for address in ["127.0.0.9", "127.0.0.102"] {
         set_arp_replies(&node, address, &["02:00:00:00:00:0a", "02:00:00:00:00:0b"]);
     }
+
     assert_eq!(
         readiness_problems(&node),
         "",
         "the other master has two interfaces in this network"
     );
+
     set_arp_replies(
         &node,
         "127.0.0.9",
@@ -205,6 +209,7 @@ fn file_system_that_this_node_cannot_mount_is_reported() {
         node.write("proc/sys/kernel/osrelease", &format!("{kernel}\n"));
         node
     };
+
     for (disk, sector, features, kernel, needed) in [
         (512, 4096, [13, 11], "6.1.0-28-amd64", ""),
         (4096, 4096, [5, 3], "4.18.0-553.el8_10.x86_64", ""),
@@ -221,6 +226,7 @@ fn file_system_that_this_node_cannot_mount_is_reported() {
             "{kernel}: {lacking}"
         );
     }
+
     let node = with(4096, 512, [13, 11], "6.1.0-28-amd64");
     node.set_drbd_state("cs:Connected ro:Secondary/Primary ds:Diskless/UpToDate C r-----");
     assert!(
@@ -253,6 +259,7 @@ fn problem_found_by_two_checks_raises_one_alert() {
     };
     readiness_problems(&node);
     assert!(standby_alerts().is_empty(), "a moment is no state");
+
     readiness_problems(&node);
     readiness_problems(&node);
     assert!(
@@ -260,6 +267,7 @@ fn problem_found_by_two_checks_raises_one_alert() {
         "{:?}",
         standby_alerts()
     );
+
     node.write("unit-keepalived", "active\n");
     assert_eq!(readiness_problems(&node), "");
     assert_eq!(standby_alerts().len(), 2);
@@ -301,6 +309,7 @@ fn arping_runs_only_if_several_interfaces_reply() {
             .arg(node.path("mfs-ha"))
             .output()
             .unwrap();
+
         assert_eq!(
             lossy_text(&out.stdout),
             "this standby could take over\n",

@@ -148,6 +148,7 @@ fn reserve_is_created_released_at_once_and_recreated_only_with_ample_space() {
         (volume.allocated_bytes(RESERVE), node.status_value("space").as_str()),
         (8 * MIB, "ok 72 100 8")
     );
+
     volume.assert_state_at_free_space(7, "low", 8);
     let expected = format!(
         "warning volume-low: the metadata volume is nearly full: 7 MiB of 100 MiB free on {}, 8 \
@@ -155,12 +156,14 @@ fn reserve_is_created_released_at_once_and_recreated_only_with_ample_space() {
         point.display()
     );
     assert_eq!(wait_for_alert(node, SPACE_ALERT_KINDS, 0), expected);
+
     volume.set_free_space(1);
     assert!(
         wait_for_alert(node, SPACE_ALERT_KINDS, 1).starts_with(
             "critical volume-full: the metadata volume is full: 1 MiB of 100 MiB free"
         )
     );
+
     // The released reserve is free space now, but that is not ample.
     node.wait_until("it is full still", |n| n.read("run/space") == "full 9 100 0\n");
     volume.assert_state_at_free_space(23, "low", 0);
@@ -168,6 +171,7 @@ fn reserve_is_created_released_at_once_and_recreated_only_with_ample_space() {
         wait_for_alert(node, SPACE_ALERT_KINDS, 2)
             .starts_with("notice volume-ok: the metadata volume has room again: 23 MiB")
     );
+
     volume.wait_for_housekeeping();
     assert!(!volume.contains(RESERVE));
     volume.set_free_space(24);
@@ -202,6 +206,7 @@ fn too_little_space_for_the_hourly_save_raises_an_alert_in_advance() {
         "{:?}",
         raised_alerts(&volume.node)
     );
+
     // The alert is also raised if the volume is already reported as low because of its reserve.
     fs::remove_file(volume.path("mfs/metadata.mfs.back.tmp")).unwrap();
     let warned = wait_for_alert(&volume.node, SPACE_ALERT_KINDS, 1);
@@ -209,6 +214,7 @@ fn too_little_space_for_the_hourly_save_raises_an_alert_in_advance() {
         warned.starts_with("critical volume-low") && warned.contains("mfsmaster needs 31 MiB"),
         "{warned}"
     );
+
     volume.assert_state_at_free_space(29, "low", 8);
     volume.assert_state_at_free_space(40, "ok", 8);
 }
@@ -226,6 +232,7 @@ fn quarantined_metadata_are_deleted_before_the_next_save_runs_out_of_space() {
     volume.set_free_space(29);
     volume.node.wait_until("the oldest goes", |_| !volume.contains(QUARANTINE_SETS[0]));
     assert!(volume.contains(QUARANTINE_SETS[1]), "that may have been enough");
+
     volume.node.wait_until("the next goes", |_| !volume.contains(QUARANTINE_SETS[1]));
     assert!(alerts_of_kinds(&volume.node, SPACE_ALERT_KINDS).is_empty());
     // The last set stays, because mfsmaster has not saved since it was created.
@@ -257,11 +264,13 @@ fn free_space_is_measured_only_when_the_xfs_allocation_counters_change() {
     };
     let node = elected_master();
     counters(&node, 100);
+
     let volume = TmpfsVolume::new(node, 80);
     volume.node.wait_until("the reserve stands", |_| volume.contains(RESERVE));
     volume.set_free_space(1);
     std::thread::sleep(Duration::from_secs(3));
     assert!(volume.contains(RESERVE));
+
     counters(&volume.node, 700);
     volume.node.wait_until("it is given up", |n| {
         !volume.contains(RESERVE) && n.read("run/space").starts_with("full")
@@ -309,6 +318,7 @@ fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
     let node = elected_master();
     let log = "mfs/changelog.0.mfs";
     let old = "mfs/changelog.1.mfs";
+
     // The HA agent finds an old changelog with space allocated beyond its end.
     let script = "f=$MOUNT_POINT/mfs/changelog.1.mfs; fallocate -n -l 3MiB \"$f\" && touch -d '10 \
                   minutes ago' \"$f\"\n";
@@ -317,6 +327,7 @@ fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
         &node.read("mfs-ha").replace("export PATH", &format!("{script}export PATH")),
     );
     [log, old].iter().for_each(|name| node.write(&format!("data/{name}"), "1: 1|A()\n"));
+
     let volume = TmpfsVolume::with_reserve(node);
     volume.node.wait_until("the room moves", |_| {
         volume.allocated_bytes(log) >= 2 * MIB && volume.allocated_bytes(old) < MIB
@@ -326,12 +337,14 @@ fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
         ["1: 1|A()\n"; 2],
         "not a byte of them changed"
     );
+
     // mfsmaster rotates its changelog. The agent must neither create the new file nor preallocate
     // space for an empty one.
     fs::rename(volume.path(log), volume.path(old)).unwrap();
     volume.set_free_space(6);
     volume.wait_for_housekeeping();
     assert!(!volume.contains(log));
+
     File::create(volume.path(log)).unwrap();
     volume.wait_for_housekeeping();
     assert_eq!(volume.allocated_bytes(log), 0);
@@ -354,9 +367,11 @@ fn master_with_changes(last: u64, missing: std::ops::Range<u64>) -> MasterSandbo
         }
     });
     node.write("data/mfs/metadata.mfs.back", "MFSM NEW");
+
     let lines =
         (1..=last).filter(|n| !missing.contains(n)).map(|n| format!("{n}: 1795|CREATE(1,f{n})\n"));
     node.write("data/mfs/changelog.0.mfs", &lines.collect::<String>());
+
     // A clean stop saves all metadata.
     node.write("listening", &node.read("proc/net/tcp"));
     node.fake_program(
@@ -384,10 +399,12 @@ fn a_demotion_interrupts_the_scan_of_a_large_changelog() {
         "umount",
         r#"! ls -l /proc/$PPID/fd | grep -q changelog || exit 32; : >"$PROC/mounts""#,
     );
+
     // Reading the sparse terabyte before the last change takes many minutes.
     let log = File::options().write(true).open(volume.path("mfs/changelog.0.mfs")).unwrap();
     log.write_all_at(b"\n21: 1795|CREATE(1,f21)\n", 1 << 40).unwrap();
     node.write("run/was-full", "");
+
     let scans = || {
         fs::read_dir(format!("/proc/{}/fd", service.0.id())).unwrap().flatten().any(|file| {
             fs::read_link(file.path()).is_ok_and(|name| name.ends_with("changelog.0.mfs"))
@@ -421,6 +438,7 @@ fn was_full_marker_is_removed_if_no_change_is_missing() {
         n.read("run/was-full").trim().parse().is_ok_and(|at: u64| at > uptime(n) + 30)
     });
     assert!(!node.read("log").contains("all changes are on it"), "full still");
+
     volume.assert_state_at_free_space(20, "low", 0);
     volume.wait_for_gap_check();
     node.wait_until("it is forgotten", |n| {
@@ -447,6 +465,7 @@ fn gap_in_the_changelog_is_repaired_by_one_restart() {
         "notice volume-mended: all changes are on the metadata volume again, up to version 21"
     );
     assert_eq!((count_mfsmaster_stops(node), node.read("unit").as_str()), (1, "active\n"));
+
     // The alert is raised by its own thread, possibly before the hold ends.
     node.wait_until("the pause for the restart ends", |n| !n.exists("run/restarting"));
     assert_eq!(
@@ -469,6 +488,7 @@ fn mfsmaster_is_restarted_for_a_gap_at_most_once_per_hour() {
         wait_for_alert(node, GAP_ALERT_KINDS, 1)
             .starts_with("critical volume-hole: mfsmaster was restarted, but")
     );
+
     volume.wait_for_gap_check();
     volume.wait_for_gap_check();
     assert_eq!(
@@ -476,6 +496,7 @@ fn mfsmaster_is_restarted_for_a_gap_at_most_once_per_hour() {
         (1, 2),
         "never a loop"
     );
+
     // The volume fills up again within the hour.
     fs::remove_file(node.path("run/holed")).unwrap();
     volume.wait_for_gap_check();
@@ -494,12 +515,14 @@ fn deleted_changelog_is_reported_as_a_gap() {
     fs::remove_file(volume.path("mfs/changelog.0.mfs")).unwrap();
     volume.wait_for_housekeeping();
     assert!(!node.exists("run/was-full"), "mfsmaster has just begun a new one");
+
     fs::create_dir(node.path("proc/5000000/fd")).unwrap();
     std::os::unix::fs::symlink(
         "/data/drbd/mfs/changelog.0.mfs (deleted)",
         node.path("proc/5000000/fd/7"),
     )
     .unwrap();
+
     let alert = wait_for_alert(node, GAP_ALERT_KINDS, 0);
     assert!(
         alert.starts_with(
@@ -523,6 +546,7 @@ fn mfsmaster_is_not_restarted_without_space_to_save_or_on_hold() {
         raised_alerts(node)
     );
     assert_eq!(node.ha_exit_status(&["hold", "600", "work"]), 0);
+
     volume.set_free_space(20);
     volume.wait_for_gap_check();
     volume.wait_for_gap_check();

@@ -76,6 +76,7 @@ fn valid_configuration_is_accepted() {
          MATOML_LISTEN_HOST = 10.0.0.1",
         "10.0.0.0/24 /shop rw,mapall=0",
     );
+
     let metadata = std::fs::read_dir(node.path("data/mfs")).unwrap().count();
     assert_eq!(
         run_trial(&node),
@@ -146,11 +147,13 @@ fn rejected_setting_or_export_is_reported_with_its_line() {
             "{status}: {expected}\n{output}"
         );
     }
+
     let lacking = lossy_text(&node.run_ha(&["prove"]).stdout);
     assert!(
         lacking.starts_with("settings the export of /shop to 10.0.0.11 would be left out"),
         "{lacking}"
     );
+
     node.expect_code("run/tried", agent_status::ConfigProblem::ExportIgnored);
     node.write("etc/mfsexports.cfg", "");
     assert_eq!(
@@ -167,6 +170,7 @@ fn trial_is_skipped_when_memory_is_short() {
     write_configuration(&node, "", "10.0.0.11 /shop rw,mapall=shop");
     assert_eq!(run_trial(&node).0, 1);
     node.write("proc/meminfo", "MemTotal: 900000 kB\nMemAvailable: 200000 kB\n");
+
     let earlier_result = node.read("run/tried");
     assert_eq!(
         run_trial(&node),
@@ -179,6 +183,7 @@ fn trial_is_skipped_when_memory_is_short() {
     );
     assert_ne!(node.ha_exit_status(&["restart-master"]), 0, "it would cut clients off");
     assert!(!node.read("calls").contains("systemctl stop"), "{}", node.read("calls"));
+
     std::thread::sleep(std::time::Duration::from_millis(20));
     write_configuration(&node, "", "");
     assert_eq!(run_trial(&node).0, 3);

@@ -93,12 +93,14 @@ fn a_full_disk_and_a_failing_command_are_failures_but_an_outage_is_not() {
     pair.sh("mkdir backups && /bin/mount -t tmpfs -o size=200m tmpfs backups");
     run_job(&pair, "backup", 1, "needed with the reserve");
     assert_eq!(pair.sh("ls -A backups && /bin/umount backups"), ".mfsctl-backup.lock\n");
+
     (0..2).for_each(|_| run_job(&pair, "backup", 1, "is stored, but the `after` command ended"));
     assert_eq!(pair.sh("ls backups | wc -l"), "1\n", "retries must not displace older backups");
     assert_eq!(
         pair.sh("cd var/lib/mfs-jobs && stat -c %a after.log && cat after.log"),
         "600\nthe-secret\n"
     );
+
     pair.stop_active(Signal::TERM);
     run_job(&pair, "backup", 75, "the master does not answer");
     let record = &saved_state(&pair.node).records["backup"];

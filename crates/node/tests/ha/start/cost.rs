@@ -25,6 +25,7 @@ fn measure_check_seconds(writes: u64) -> f64 {
     (NEXT_CHANGE_ID..).zip(changes).for_each(|(id, change)| {
         writeln!(log, "{id}: {}|{change}", 1_795_342_940 + id * 1200 / writes).unwrap()
     });
+
     // On a real node, the changelog is on the disk by the time of the start.
     log.into_inner().unwrap().sync_all().unwrap();
     let began = Instant::now();

@@ -78,9 +78,11 @@ fn more_than_an_interrupted_write_is_refused_at_every_attempt() {
         assert_refused(&node, &format!("from change {first} on, more than one interrupted write"));
         assert!(node.read("run/refused").contains("run mfsctl restore-meta"));
     }
+
     let node = master_with_fixture("m1.crash2");
     edit_data_file(&node, "changelog.0.mfs", |log| [log, vec![0; 22 << 20]].concat());
     assert_refused(&node, "more than one interrupted write");
+
     // The torn line shows that seven changes before it are missing.
     let node = master_with_fixture("m1.crash2");
     edit_data_file(&node, "changelog.0.mfs", |log| [log, b"210: 17953".to_vec()].concat());

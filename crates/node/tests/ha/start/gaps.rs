@@ -19,6 +19,7 @@ pub fn crashed_master_with_metalogger() -> MasterSandbox {
         &format!("MASTER_HOST = 127.0.0.9\nDATA_PATH = {}\n", node.path("ml").display()),
     );
     node.add_settings(&format!("METALOGGER_CFG={}", node.path("mfsmetalogger.cfg").display()));
+
     let all = changelog_lines(&node);
     let (old, new) = all.split_at(140);
     node.write("ml/changelog_ml_back.0.mfs", &(all[..100].join("\n") + "\n"));
@@ -78,6 +79,7 @@ fn two_gaps_and_a_torn_line_joined_to_a_later_one_are_repaired() {
     let all = changelog_lines(&node);
     remove_changes(&node, 130..=131);
     remove_changes(&node, 170..=180);
+
     // A full volume leaves the beginning of change 170 with 181 directly behind it, so 182 is the
     // first complete line.
     let line = |n: u32| all.iter().find(|l| change_id(l) == n).unwrap().clone();
@@ -91,6 +93,7 @@ fn two_gaps_and_a_torn_line_joined_to_a_later_one_are_repaired() {
             .map(|l| if change_id(l) == 181 { broken.clone() } else { l.clone() })
             .collect();
         node.write("data/mfs/changelog.0.mfs", &(damaged.join("\n") + "\n"));
+
         // Quarantine directories are named after the current second.
         fs::remove_dir_all(node.path("data/.mfs-ha")).unwrap();
         fs::create_dir(node.path("data/.mfs-ha")).unwrap();
@@ -134,6 +137,7 @@ fn changes_corrected_by_an_earlier_start_still_match_the_metalogger() {
     let text = |changes: &[(u32, &str)]| -> String {
         changes.iter().map(|(n, change)| format!("{n}: 1795342933|{change}\n")).collect()
     };
+
     for (on_volume, fits) in [(lock, true), (other, false)] {
         let node = crashed_master_with_metalogger();
         let add = |file: &str, changes: &[(u32, &str)]| {
@@ -151,6 +155,7 @@ fn changes_corrected_by_an_earlier_start_still_match_the_metalogger() {
                 (209, added),
             ],
         );
+
         // The metalogger has downloaded the corrected changelog since.
         add("ml/changelog_ml_back.0.mfs", &[(203, lock), (204, session), (205, other)]);
         add(
@@ -165,6 +170,7 @@ fn changes_corrected_by_an_earlier_start_still_match_the_metalogger() {
             ],
         );
         assert_eq!(run_start_check(&node).is_ok(), fits, "{}", node.read("run/refused"));
+
         let filled = [
             (203, on_volume),
             (204, session),
@@ -236,16 +242,19 @@ fn gap_is_not_filled_from_an_incomplete_or_diverging_metalogger() {
             Box::new(|l| (change_id(l) <= 160).then(|| l.to_owned())),
         ),
     ];
+
     for (reason, edit) in cases {
         let node = crashed_master_with_metalogger();
         remove_changes(&node, 150..=160);
         edit_metalogger_lines(&node, edit);
         assert_gap_refused(&node, reason);
     }
+
     let node = crashed_master_with_metalogger();
     remove_changes(&node, 150..=160);
     fs::remove_dir_all(node.path("ml")).unwrap();
     assert_gap_refused(&node, "there is no directory");
+
     // The metalogger has two different changes with the same ID.
     let node = crashed_master_with_metalogger();
     remove_changes(&node, 150..=160);
@@ -296,12 +305,14 @@ fn missing_last_changes_are_fetched_if_the_volume_was_full_or_they_are_recent() 
         let out = lossy_text(&node.run_ha(&["before-master"]).stderr);
         assert!(out.contains("changelogs up to version 203"), "{out}");
     }
+
     // The volume was not full, so the old changes that only the metalogger has belong to an earlier
     // history.
     let node = crashed_master_with_metalogger();
     remove_changes(&node, 191..=999);
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
     assert_eq!(changelog_lines(&node).len(), 190);
+
     // The volume was not full, but the changes arrived just now: the file system had shut down
     // under mfsmaster. Their timestamps come from the other master's clock.
     let node = crashed_master_with_metalogger();
@@ -309,12 +320,14 @@ fn missing_last_changes_are_fetched_if_the_volume_was_full_or_they_are_recent() 
     set_metalogger_age(&node, 30);
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()), "{}", node.read("run/refused"));
     assert_eq!(changelog_lines(&node).len(), 202, "{}", node.read("log"));
+
     // A full /run neither loses them nor leaves only a part of them.
     let node = crashed_master_with_metalogger();
     remove_changes(&node, 191..=999);
     set_metalogger_age(&node, 30);
     assert_eq!(node.run_with_full_run_dir("", "$HA before-master; echo $?"), "0\n");
     assert_eq!(changelog_lines(&node).len(), 202, "{}", node.read("log"));
+
     // Changes of another history are not taken, and are no reason to refuse the start.
     let node = crashed_master_with_metalogger();
     remove_changes(&node, 191..=999);
@@ -324,6 +337,7 @@ fn missing_last_changes_are_fetched_if_the_volume_was_full_or_they_are_recent() 
     });
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
     assert_eq!(changelog_lines(&node).len(), 190);
+
     // Cleanly saved metadata need no changes, whatever the metalogger has, because they may come
     // from a restore.
     let node = crashed_master_with_metalogger();
@@ -362,6 +376,7 @@ fn changes_that_the_metalogger_just_received_are_not_overlooked() {
             set_metalogger_age(n, 600);
         }),
     ];
+
     for (description, case) in cases {
         let node = crashed_master_with_metalogger();
         remove_changes(&node, 191..=999);

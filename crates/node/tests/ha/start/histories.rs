@@ -134,6 +134,7 @@ impl HistoryGenerator {
             }
             self.directories.push((inode, hours));
         }
+
         // This many of a thousand operations are of kinds that the start check does not track.
         let unusual_per_mille = [0, 0, 5, 30, 100][self.rng.random_range(0..5)];
         let before = self.rng.random_range(0..50);
@@ -146,6 +147,7 @@ impl HistoryGenerator {
         if self.chance(300) {
             self.now += 100_000;
         }
+
         let old = self.changes.len();
         let after = self.rng.random_range(3..60);
         self.generate_changes(after, unusual_per_mille, 1);
@@ -297,10 +299,12 @@ impl HistoryGenerator {
         let usable = !file.names.is_empty() || !file.open_sessions.is_empty();
         let length = file.length;
         let locked = before != 0 && self.chunks[&before].locked_until >= self.now;
+
         // Only the client that holds the lock may write again.
         if !usable || (locked && !self.chance(200)) {
             return;
         }
+
         let bump_version = self.chance(500);
         let chunk = self.lock_chunk_for_change(before, bump_version);
         let begin = index as u64 * CHUNK_BYTES;
@@ -309,6 +313,7 @@ impl HistoryGenerator {
         file.chunks.resize(file.chunks.len().max(index + 1), 0);
         file.chunks[index] = chunk;
         file.length = length.max(begin);
+
         let flag = u8::from(bump_version || chunk != before);
         let text = format!("WRITE({inode},{index},{flag},0):{chunk}");
         self.changes.push(GeneratedChange { time: self.now, text, grown_length });
@@ -337,6 +342,7 @@ impl HistoryGenerator {
             self.writes.remove(at);
             return;
         };
+
         if fails && !write.length_logged && file.chunks.get(write.index) == Some(&write.chunk) {
             let PendingWrite { inode, index, chunk, before, .. } = self.writes.remove(at);
             if before != chunk {
@@ -350,6 +356,7 @@ impl HistoryGenerator {
             self.log_change(format!("ROLLBACK({inode},{index},{before},{chunk})"));
             return;
         }
+
         if !std::mem::replace(&mut write.length_logged, true)
             && (write.truncates || write.end > file.length)
         {
@@ -359,6 +366,7 @@ impl HistoryGenerator {
             self.log_change(format!("LENGTH({inode},{end},0)"));
             return;
         }
+
         let chunk = self.writes.remove(at).chunk;
         self.chunks.get_mut(&chunk).unwrap().locked_until = 0;
         self.log_change(format!("UNLOCK({chunk})"));
@@ -424,6 +432,7 @@ impl HistoryGenerator {
         if replaced == Some(inode) {
             return;
         }
+
         let exchanged = replaced.filter(|_| self.is_moosefs_4 && self.rng.random_range(0..5) == 0);
         if let Some(other) = exchanged {
             self.names.insert(from, other);
@@ -434,10 +443,12 @@ impl HistoryGenerator {
             self.remove_entry(to);
             self.names.remove(&from);
         }
+
         self.names.insert(to, inode);
         let names = &mut self.files.get_mut(&inode).unwrap().names;
         names.remove(&from);
         names.insert(to);
+
         let how = if self.is_moosefs_4 {
             format!(",{}", u8::from(exchanged.is_some()))
         } else {
@@ -531,19 +542,23 @@ impl HistoryGenerator {
         else {
             return;
         };
+
         let length = self.files[&from].length;
         let chunks = self.files[&from].chunks.clone();
         if from == to || length == 0 {
             return;
         }
+
         let count = usize::try_from(length.div_ceil(CHUNK_BYTES)).unwrap();
         let file = self.files.get_mut(&to).unwrap();
         let begin = usize::try_from(file.length.div_ceil(CHUNK_BYTES)).unwrap();
         file.chunks.resize(file.chunks.len().max(begin + count), 0);
+
         let cut: Vec<u64> = file.chunks[begin..].iter_mut().map(std::mem::take).collect();
         for (index, chunk) in chunks.iter().take(count).enumerate() {
             file.chunks[begin + index] = *chunk;
         }
+
         file.length = begin as u64 * CHUNK_BYTES + length;
         self.drop_chunk_references(cut);
         for chunk in chunks.iter().take(count).filter(|c| **c != 0) {
@@ -568,6 +583,7 @@ impl HistoryGenerator {
             }
             self.remove_entry(name);
         }
+
         for chunk in chunks.iter().filter(|c| **c != 0) {
             self.chunks.get_mut(chunk).unwrap().reference_count += 1;
         }
@@ -584,6 +600,7 @@ impl HistoryGenerator {
         if self.chunks[&before].locked_until >= self.now {
             return;
         }
+
         let chunk = self.lock_chunk_for_change(before, true);
         self.files.get_mut(&inode).unwrap().chunks[index] = chunk;
         self.log_change(format!("TRUNC({inode},{index}):{chunk}"));

@@ -26,12 +26,14 @@ fn emergency_metadata_of_another_history_are_quarantined() {
         );
         node.write(&format!("{place}/metadata.mfs.emergency"), "MFSM 2.0 of a day long gone");
         assert_eq!(run_start_check(&node), Ok("-a".to_owned()), "{}", node.read("log"));
+
         let remaining = node.list_dir(place);
         assert!(
             remaining.len() == 1 && remaining[0].starts_with("metadata.mfs.emergency.aside-"),
             "{remaining:?}"
         );
     }
+
     // A plain start reads nothing but metadata.mfs.
     let node = master_with_fixture("m1.clean1");
     node.write(EMERGENCY_METADATA, "x");
@@ -81,6 +83,7 @@ fn unrecorded_changes_on_the_volume_take_precedence_over_emergency_metadata() {
         .unwrap();
         assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
         assert!(node.exists(EMERGENCY_METADATA), "{description}: {}", node.read("log"));
+
         std::thread::sleep(std::time::Duration::from_millis(20));
         if saves_metadata {
             fs::write(node.path("data/mfs/metadata.mfs.back"), &whole).unwrap();
@@ -90,6 +93,7 @@ fn unrecorded_changes_on_the_volume_take_precedence_over_emergency_metadata() {
                 &format!("{log}{next}: {}|ACCESS(1)\n", unix_seconds() + 5),
             );
         }
+
         assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
         assert_eq!(node.exists(EMERGENCY_METADATA), used, "{description}: {}", node.read("log"));
     }

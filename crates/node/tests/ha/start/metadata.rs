@@ -84,6 +84,7 @@ fn start_is_refused_if_the_configuration_names_another_data_directory() {
         let refusal = run_start_check(&node).unwrap_err();
         assert!(refusal.contains("would serve another file system"), "{other}: {refusal}");
     }
+
     std::os::unix::fs::symlink(node.path("data/mfs"), node.path("link")).unwrap();
     for same in ["data/mfs/", "data//mfs", "data/mfs\r", "link"] {
         let written = cfg.replacen("data/mfs\n", &format!("{same}\n"), 1);
@@ -121,6 +122,7 @@ fn start_after_a_crash_uses_option_a_and_keeps_copies() {
         );
         assert_eq!(mfsmaster_arguments(&node), "-a -f start");
     }
+
     let node = master_with_fixture("m1.crash2");
     let out = node.run_ha(&["before-master"]);
     assert!(
@@ -152,11 +154,13 @@ fn newest_complete_metadata_file_is_chosen() {
             "{from}: {output}"
         );
     };
+
     let put =
         |name: &str, bytes: &[u8]| fs::write(node.path("data/mfs").join(name), bytes).unwrap();
     put("metadata.mfs.back.1", &version(&whole, 120));
     put("metadata.mfs.back.2", &version(&whole, 1 << 40));
     starts_from("metadata.mfs.back.2 at version 1099511627776");
+
     // A torn file is ignored, whatever version its header has.
     put("metadata.mfs.back.2", &version(&whole, 1 << 40)[..whole.len() - 1]);
     starts_from("metadata.mfs.back at version 125");
@@ -187,12 +191,14 @@ fn only_the_last_three_sets_of_copies_are_kept() {
     for set in ["20200101T000001", "20200101T000002", "20200101T000003"] {
         fs::create_dir_all(node.path("data/.mfs-ha").join(set)).unwrap();
     }
+
     node.write("data/.mfs-ha/20200101Txyz", "not one of them");
     node.write("data/.mfs-ha/reserve", "");
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
     let sets = node.list_dir("data/.mfs-ha");
     assert_eq!(sets.len(), 6, "{sets:?}");
     assert_eq!(&sets[..3], ["20200101T000002", "20200101T000003", "20200101Txyz"]);
+
     // The clock has gone back, so the new set has the oldest name. It is kept nevertheless.
     let node = master_with_fixture("m1.crash2");
     let later = ["29990101T000001", "29990101T000002", "29990101T000003"];
@@ -250,12 +256,14 @@ fn torn_tails_are_cut_and_kept() {
             bytes.extend(torn);
             bytes
         });
+
         let result = run_start_check(&node);
         if torn.windows(2).any(|w| w == b"\0\0") && torn.ends_with(b")\n") {
             // The NULs are inside a line that otherwise looks complete, and that line must be cut
             // too.
             assert_eq!(fs::read(node.path("data/mfs/changelog.0.mfs")).unwrap(), whole, "{torn:?}");
         }
+
         assert_eq!(result, Ok("-a".to_owned()), "{torn:?}: {}", node.read("run/refused"));
         assert_eq!(fs::read(node.path("data/mfs/changelog.0.mfs")).unwrap(), whole);
         let cut = quarantined_files(&node)
@@ -263,6 +271,7 @@ fn torn_tails_are_cut_and_kept() {
             .find(|n| n.contains(".cut-at-"))
             .expect("the tail is kept");
         assert_eq!(cut, format!("changelog.0.mfs.cut-at-{}", whole.len()));
+
         let saved_tail = fs::read_dir(node.path("data/.mfs-ha"))
             .unwrap()
             .flatten()
@@ -404,11 +413,13 @@ fn changes_that_mfsmaster_cannot_replay_are_corrected_after_a_refusal() {
             before,
             "mfsmaster has not refused it yet"
         );
+
         node.write("data/.mfs-ha/unreadable", "");
         assert_eq!(run_start_check(&node), Ok("-a".to_owned()), "{version}");
         let log = node.read("data/mfs/changelog.0.mfs");
         assert!(log.ends_with(&number_changes(corrected)), "{version}: {log}");
         assert!(quarantined_files(&node).contains(&"changelog.0.mfs.unmended".to_owned()));
+
         // Another start finds nothing to do.
         assert_eq!(run_start_check(&node), Ok("-a".to_owned()), "{version}");
         assert_eq!(node.read("data/mfs/changelog.0.mfs"), log);
@@ -463,6 +474,7 @@ fn changes_that_mfsmaster_can_replay_are_not_corrected() {
         "FLOCK(37,2,6,R)",
         "FLOCK(37,3,7,R)",
     ];
+
     for (version, changes) in [
         ("4.57.5", &chunks[..]),
         ("4.57.5", &copies[..]),
@@ -488,6 +500,7 @@ fn metadata_version_that_makes_mfsmaster_divide_by_zero_is_replaced_by_the_previ
             b
         });
     };
+
     // Shift all IDs so that version 125 becomes 2497.
     let node = master_with_fixture("m1.crash2");
     edit_data_file(&node, "changelog.0.mfs", |log| {
@@ -500,6 +513,7 @@ fn metadata_version_that_makes_mfsmaster_divide_by_zero_is_replaced_by_the_previ
     });
     at(&node, "metadata.mfs.back", 2497);
     fs::remove_file(node.path("data/mfs/metadata.mfs.back.1")).unwrap();
+
     let refused = run_start_check(&node).unwrap_err();
     assert!(
         refused.contains("version 2497")
@@ -507,6 +521,7 @@ fn metadata_version_that_makes_mfsmaster_divide_by_zero_is_replaced_by_the_previ
             && node.exists("data/mfs/metadata.mfs.back"),
         "{refused}"
     );
+
     fs::copy(node.path("data/mfs/metadata.mfs.back"), node.path("data/mfs/metadata.mfs.back.1"))
         .unwrap();
     at(&node, "metadata.mfs.back.1", 2400);
@@ -522,6 +537,7 @@ fn metadata_version_that_makes_mfsmaster_divide_by_zero_is_replaced_by_the_previ
         2400_u64.to_be_bytes()
     );
     assert!(quarantined_files(&node).contains(&"metadata.mfs.back".to_owned()));
+
     // If the start is interrupted here, the next one does the same.
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
 }
@@ -584,6 +600,7 @@ fn locks_of_writes_in_progress_are_released_once() {
                 208: 1795342502|WRITE(7,0,1,0):11\n\
                 209: 1795342502|CHUNKDEL(11,1)\n\
                 210: 1795342503|WRITE(8,0,0,0):0\n";
+
     node.write("data/mfs/changelog.0.mfs", &format!("{whole}{more}"));
     let out = node.run_ha(&["before-master"]);
     assert!(
@@ -591,6 +608,7 @@ fn locks_of_writes_in_progress_are_released_once() {
         "{}",
         lossy_text(&out.stderr)
     );
+
     let after = node.read("data/mfs/changelog.0.mfs");
     let added: Vec<&str> = after.strip_prefix(&format!("{whole}{more}")).unwrap().lines().collect();
     assert_eq!(added.len(), 2);
@@ -601,6 +619,7 @@ fn locks_of_writes_in_progress_are_released_once() {
         );
         assert!(added[number].starts_with(&format!("{}: ", 211 + number)), "{added:?}");
     }
+
     assert!(lossy_text(&out.stderr).contains("up to version 213"));
     // Another start finds nothing to do.
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
@@ -649,6 +668,7 @@ fn start_is_refused_except_on_the_primary_with_the_volume_mounted() {
     node.set_serving();
     node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
     assert!(run_start_check(&node).unwrap_err().contains("nothing is mounted on"));
+
     let data = node.path("data");
     node.write("proc/mounts", &format!("/dev/sdb1 {} xfs rw 0 0\n", data.display()));
     assert!(run_start_check(&node).unwrap_err().contains("/dev/sdb1 is mounted on"));
@@ -657,6 +677,7 @@ fn start_is_refused_except_on_the_primary_with_the_volume_mounted() {
         &format!("/dev/drbd0 {0} xfs rw 0 0\ntmpfs {0}/mfs tmpfs rw 0 0\n", data.display()),
     );
     assert!(run_start_check(&node).unwrap_err().contains("a separate mount"));
+
     node.set_serving();
     fs::remove_dir_all(node.path("data/mfs")).unwrap();
     assert!(run_start_check(&node).unwrap_err().contains("no directory"));

@@ -62,11 +62,13 @@ impl ChunkCluster {
                 .replace("/etc/mfs/mfshdd.cfg", &list.display().to_string());
             fs::write(witnesses.path(&format!("mfschunkserver{server}.cfg")), config).unwrap();
         }
+
         let cluster = Self {
             node: with_metadata_fixture(witnesses.create_master("node1"), "m1.crash2"),
             witnesses,
         };
         cluster.set_known_chunkservers(&[1, 2]);
+
         // The changelog must not register any other chunkserver.
         let log = cluster.node.read("data/mfs/changelog.0.mfs");
         let kept = |l: &str| {
@@ -105,6 +107,7 @@ impl ChunkCluster {
                     0,
                 ]);
             }
+
             [&all[..at], &(section.len() as u64).to_be_bytes(), &section, &all[at + 8 + length..]]
                 .concat()
         });
@@ -194,6 +197,7 @@ fn chunk_is_rolled_back_although_stat_appends_an_error_number() {
         )
         .unwrap();
     }
+
     let (added, stderr) = cluster.run_check();
     assert_eq!(added, [ROLLBACK_CHANGE], "{stderr}");
 }
@@ -248,6 +252,7 @@ fn chunk_is_not_rolled_back_if_the_changelog_is_inconclusive() {
         ("long ago", INTERRUPTED_FIRST_WRITE.to_owned(), 160),
         ("a wrong clock", INTERRUPTED_FIRST_WRITE.to_owned(), -60),
     ];
+
     for (description, changes, ago) in cases {
         let cluster = ChunkCluster::new("");
         cluster.append_changes(&changes, ago);
@@ -256,6 +261,7 @@ fn chunk_is_not_rolled_back_if_the_changelog_is_inconclusive() {
         assert_eq!(added, ["UNLOCK(4011)"], "{description}: {stderr}");
         assert!(!stderr.contains("not certain"), "{description}: {stderr}");
     }
+
     // Changes are missing between the creation and the write.
     for (missing, first) in [("nothing", 1), ("ACQUIRE", 0)] {
         let cluster = ChunkCluster::new(INTERRUPTED_FIRST_WRITE);
@@ -355,6 +361,7 @@ fn chunk_is_not_rolled_back_if_any_chunkserver_is_in_doubt() {
             fs::write(w.witnesses.path("cs2/hdd2/7F"), "").unwrap();
         }),
     ];
+
     for (reason, spoil) in cases {
         let cluster = ChunkCluster::new(INTERRUPTED_FIRST_WRITE);
         spoil(&cluster);
@@ -383,6 +390,7 @@ fn witness_answers_only_well_formed_authenticated_chunk_queries() {
         });
         answer.trim().rsplit_once(' ').map_or("silent", |(words, _)| words).to_owned()
     };
+
     let ask = |token: &str| ask_as("s3cret $x", token);
     assert_eq!(ask("0000000000000FAA"), "yes - -");
     assert_eq!(ask("0000000000000FAA.0000000000000FAB"), "yes - 0000000000000FAB");

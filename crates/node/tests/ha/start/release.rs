@@ -41,6 +41,7 @@ fn metadata_are_copied_before_an_irreversible_upgrade() {
     assert!(output.contains("4.59.2 starts, 3.0.118 served before and cannot read"), "{output}");
     assert_eq!(node.read("data/.mfs-ha/release"), "4.59.2\n");
     assert!(node.read("var/release").starts_with("4.59.2 "));
+
     // The next start finds what the new release has written, and leaves the copy alone.
     let kept = std::fs::read(node.path("var/before-3.0.118/changelog.0.mfs")).unwrap();
     node.write(
@@ -68,6 +69,7 @@ fn copy_of_earlier_metadata_includes_all_changes_since() {
             (from..to).map(|id| format!("{id}: 1795342400|ACCESS(1)\n")).collect();
         node.write(&format!("data/mfs/changelog.{number}.mfs"), &changes);
     }
+
     start_check_stderr(&node);
     assert_eq!(
         node.list_dir("var/before-3.0.118"),

@@ -27,6 +27,7 @@ impl RealMfsmaster {
         std::fs::create_dir(path("data")).unwrap();
         std::fs::write(path("data/metadata.mfs"), "MFSM NEW").unwrap();
         std::fs::write(path("data/changelog.0.mfs"), changelog).unwrap();
+
         let user = rustix::process::getuid().as_raw();
         let group = rustix::process::getgid().as_raw();
         let settings = format!(
@@ -34,6 +35,7 @@ impl RealMfsmaster {
             path("data").display()
         );
         std::fs::write(path("cfg"), settings).unwrap();
+
         let out =
             self.command("mfsmaster").arg("-c").arg(path("cfg")).arg("restore").output().unwrap();
         if !out.status.success() {
@@ -44,10 +46,12 @@ impl RealMfsmaster {
                 .unwrap_or(&output)
                 .to_owned());
         }
+
         let dump = lossy_text(
             &self.command("mfsmetadump").arg(path("data/metadata.mfs")).output().unwrap().stdout,
         );
         assert!(dump.contains("MFS END OF FILE MARKER"), "{dump}");
+
         // Directories have no chunks, and the root directory has the time of this run.
         let is_relevant = |line: &str| !line.starts_with('#') && !line.starts_with("NODE|k:D");
         let key = |line: &str| {
@@ -83,6 +87,7 @@ fn find_interrupted_writes(history: &CrashHistory) -> InterruptedWrites {
         .skip(*seen)
         .map(|(n, c)| format!("{}: {}|{}\n", 1000 + n, time(c), c.text));
     std::fs::write(dir.path().join("changelog.0.mfs"), lines.collect::<String>()).unwrap();
+
     let (in_progress, new_chunks) =
         node::metadata::locks::find_writes_in_progress(dir.path(), 1000 + changes.len() as u64)
             .unwrap();
@@ -135,6 +140,7 @@ fn render_changelog(
             }
             add(*time, &format!("CHUNKADD({chunk},1,0)"));
         }
+
         let time = history.changes.last().unwrap().time;
         for chunk in locked {
             match first.get(chunk).filter(|_| treatment == ChunkTreatment::RollBack) {
@@ -182,6 +188,7 @@ fn verify_rollbacks(
             never_written.get(key)
         ));
     }
+
     let mut expected = unlocked;
     let mut count = 0;
     for (chunk, (inode, _)) in found.iter().flat_map(|f| &f.new_chunks) {
@@ -197,6 +204,7 @@ fn verify_rollbacks(
         expected.insert(key.clone(), rolled_back.get(&key).ok_or("no chunk")?.clone());
         count += 1;
     }
+
     match expected.iter().find(|(key, line)| rolled_back.get(*key) != Some(line)) {
         Some((key, line)) => {
             Err(format!("more than the place differs:\n{line}\n{:?}", rolled_back.get(key)))
@@ -241,6 +249,7 @@ fn rolled_back_write_equals_one_that_never_began() {
             verified += histories.len();
             seed += 1;
         }
+
         println!(
             "mfsmaster {}: {verified} histories, {writes} writes in progress, {rolled_back} new \
              chunks taken back, none wrongly",

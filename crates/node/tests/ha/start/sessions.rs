@@ -75,6 +75,7 @@ fn node_with_locks(master: &Path, lock: &str, crashed: bool) -> MasterSandbox {
         1,
         &[&["SETMETAID(123456789012)".to_owned()][..], &lock_changes(1, lock)].concat(),
     );
+
     let out = Command::new(master)
         .arg("-c")
         .arg(node.path("etc/mfsmaster.cfg"))
@@ -82,6 +83,7 @@ fn node_with_locks(master: &Path, lock: &str, crashed: bool) -> MasterSandbox {
         .output()
         .unwrap();
     assert!(out.status.success(), "{}", lossy_text(&out.stderr));
+
     fs::remove_file(node.path("data/mfs/changelog.0.mfs")).unwrap();
     if crashed {
         fs::rename(node.path("data/mfs/metadata.mfs"), node.path("data/mfs/metadata.mfs.back"))
@@ -101,11 +103,13 @@ fn start_with_load_of(node: &MasterSandbox, seconds: u32, clock_jump: &Path) -> 
         .arg(node.path("mfs-ha"))
         .arg(node.path("log"))
         .stdout(Stdio::null());
+
     let master = node.read("bin/mfsmaster").replace(
         "exec ",
         &format!("LOAD_SECONDS={seconds} LD_PRELOAD={} exec ", clock_jump.display()),
     );
     node.write("bin/mfsmaster", &master);
+
     let running = ChildGuard(command.spawn().unwrap());
     node.wait_until("mfsmaster has loaded its metadata", |n| {
         n.read("log").contains("initialized properly")
@@ -146,6 +150,7 @@ fn file_locks_survive_a_long_load_but_not_for_ever() {
         let running = start_with_load_of(&node, seconds, &clock_jump);
         (running, node)
     };
+
     let mut kept =
         [start("FLOCK", false, 400), start("POSIXLOCK", false, 400), start("FLOCK", true, 400)];
     let (_running, abandoned) = start("POSIXLOCK", true, 900);

@@ -71,6 +71,7 @@ fn promote(is_chunkserver_reachable: bool, schedule: RegistrationSchedule) -> (S
     let chunkserver = TcpListener::bind("127.0.0.1:0").unwrap();
     let node = MasterSandbox::without_witnesses("node1");
     let master_port = master.local_addr().unwrap().port();
+
     // Nothing listens on port 1.
     let port = if is_chunkserver_reachable { chunkserver.local_addr().unwrap().port() } else { 1 };
     std::thread::spawn(move || answer_queries(master.accept()?.0, port, schedule));
@@ -79,6 +80,7 @@ fn promote(is_chunkserver_reachable: bool, schedule: RegistrationSchedule) -> (S
         "bin/systemctl",
         &node.read("bin/systemctl").replace("24CD", &format!("{master_port:04X}")),
     );
+
     let started = Instant::now();
     assert_succeeds(&node, "promote");
     let calls = node.read("calls");
@@ -92,6 +94,7 @@ fn promote(is_chunkserver_reachable: bool, schedule: RegistrationSchedule) -> (S
         "{calls}"
     );
     assert!(relevant.last().unwrap().starts_with("ip xfrm policy delete"), "{calls}");
+
     let log = node.read("log");
     (
         log.lines()

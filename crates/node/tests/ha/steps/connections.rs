@@ -64,6 +64,7 @@ fn vip_is_announced_only_after_mfsmaster_listens_if_the_peer_was_lost() {
         if lost {
             node.set_peer_lost("Secondary");
         }
+
         node.write("mount-waits", "");
         let mut promotion = node.spawn_ha(&["promote"]);
         node.wait_until("it mounts", |node| count_calls(node, "mount") > 0);
@@ -73,6 +74,7 @@ fn vip_is_announced_only_after_mfsmaster_listens_if_the_peer_was_lost() {
             "{}",
             node.read("calls")
         );
+
         remove_sandbox_file(&node, "mount-waits");
         wait_for_log(&node, "promote: mfsmaster listens");
         assert!(promotion.0.wait().unwrap().success());

@@ -24,6 +24,7 @@ fn with_failing_save() -> MasterSandbox {
     );
     node.write("data/mfs/metadata.mfs.back", "MFSM NEW");
     node.write("data/mfs/changelog.0.mfs", "1: 1795|CREATE(1,a)\n2: 1795|CREATE(1,b)\n");
+
     let retries = r#"n=0; while [ $n -lt 20 ] && [ ! -e "$S/killed" ] && [ ! -e "$S/saves" ]; do n=$((n + 1))
   echo "wchar: $((n * 9))000000" >"$PROC/5000000/io"; [ ! -e "$S/memory" ] || cp "$S/memory" "$S/emergency/metadata.mfs.emergency"
   printf 'State:\tS\nvoluntary_ctxt_switches:\t%s\nnonvoluntary_ctxt_switches:\t0\n' $n >"$PROC/5000000/status"; sleep 6; done"#;
@@ -149,6 +150,7 @@ fn program_that_hangs_at_exec_times_out() {
             .spawn()
             .unwrap(),
     );
+
     holder.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
     let began = Instant::now();
     assert_succeeds(&node, "demote");

@@ -54,6 +54,7 @@ fn demotion_waits_for_the_metadata_flush_while_it_makes_progress() {
     assert!(
         Command::new("mkfifo").arg(node.path("data/mfs/metadata.mfs")).status().unwrap().success()
     );
+
     let mut demotion = node.spawn_ha(&["demote"]);
     wait_for_log(&node, "127.0.0.9 removed");
     let began = Instant::now();
@@ -64,6 +65,7 @@ fn demotion_waits_for_the_metadata_flush_while_it_makes_progress() {
         );
         std::thread::sleep(Duration::from_millis(200));
     }
+
     assert_eq!(count_calls(&node, "umount"), 0, "{}", node.read("log"));
     wait_for_log(&node, "demote: the stored metadata do not get to the disk");
     assert!(demotion.0.wait().unwrap().success() && held_resources(&node) == PASSIVE);
@@ -110,6 +112,7 @@ fn process_with_a_private_mount_of_the_volume_is_killed() {
         );
         node.write(&format!("proc/{pid}/cmdline"), "cadvisor\0-logtostderr");
     }
+
     node.write("secondary-fails", "");
     let mut demotion = node.spawn_ha(&["demote"]);
     wait_for_log(&node, "killing process 999999999 (cadvisor -logtostderr)");
@@ -150,6 +153,7 @@ fn holders_of_the_volume_are_named_and_killed() {
         .unwrap();
         process
     });
+
     prepend_to_fake(&node, "umount", "grep -q killing \"$S/log\" || exit 32");
     assert_succeeds(&node, "demote");
     assert!(!holder.0.wait().unwrap().success() && bystander.0.try_wait().unwrap().is_none());

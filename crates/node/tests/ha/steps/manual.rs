@@ -19,6 +19,7 @@ fn open_volume_needs_a_hold_and_starts_neither_vip_nor_mfsmaster() {
         "open-volume: refused: only while automatic failover is paused",
     );
     assert_eq!(held_resources(&node), PASSIVE);
+
     node.write("run/hold", "99999999 restore-meta\n");
     // The command is idempotent, and `demote` undoes it.
     for _ in 0..2 {
@@ -28,6 +29,7 @@ fn open_volume_needs_a_hold_and_starts_neither_vip_nor_mfsmaster() {
         );
         assert_eq!(held_resources(&node), [true, true, false, false]);
     }
+
     assert_succeeds(&node, "demote");
     assert_eq!(held_resources(&node), PASSIVE);
     // It needs the votes like any other promotion.
@@ -60,6 +62,7 @@ fn agent_waits_for_a_running_command() {
     node.notify("fault");
     let mut promotion = node.spawn_ha(&["promote"]);
     node.wait_until("the volume is being mounted", |n| count_calls(n, "mount") > 0);
+
     let _service = node.spawn_agent();
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(
@@ -68,6 +71,7 @@ fn agent_waits_for_a_running_command() {
         "{}",
         node.read("log")
     );
+
     remove_sandbox_file(&node, "mount-waits");
     assert!(promotion.0.wait().unwrap().success());
     wait_for_log(&node, "demote: done");
@@ -97,6 +101,7 @@ fn restart_master_restarts_mfsmaster_in_place() {
         (held_resources(&node), node.exists("run/restarting"), node.exists("run/timeline")),
         (ACTIVE, false, false)
     );
+
     MasterSandbox::without_witnesses("node2")
         .assert_refuses(&["restart-master"], "restart-master: this node is not active");
 }
@@ -205,6 +210,7 @@ echo 'Local address(port) already in use.'; echo "Command 'drbdsetup connect mfs
             (Some(status), tries),
             "{times}"
         );
+
         let output = lossy_text(&out.stdout) + &lossy_text(&out.stderr) + &node.read("log");
         assert!(!output.contains("s3cret-1"), "{output}");
         assert_eq!(

@@ -97,6 +97,7 @@ fn promotion_is_aborted_if_the_request_is_withdrawn_while_mfsmaster_loads() {
         "{:?}",
         timeline_steps(&node)
     );
+
     // The next request is not withdrawn.
     remove_sandbox_file(&node, "never-listens");
     node.notify("master");
@@ -165,6 +166,7 @@ fn promotion_survives_a_reexecution_of_systemd() {
     prepend_to_fake(&node, "systemctl", "[ ! -e \"$S/anew\" ] || exit 1");
     node.write("anew", "");
     node.write("never-listens", "");
+
     // The unit is still checking the metadata.
     node.write("process/comm", "program\n");
     let mut promotion = node.spawn_ha(&["promote"]);
@@ -172,6 +174,7 @@ fn promotion_survives_a_reexecution_of_systemd() {
     remove_sandbox_file(&node, "anew");
     node.wait_until("it is started", |n| n.read("unit") == "active\n");
     node.write("anew", "");
+
     let queries = count_calls(&node, "systemctl show");
     node.wait_until("it asks again while it loads", |n| {
         count_calls(n, "systemctl show") >= queries + 3
@@ -220,6 +223,7 @@ fn assert_promotion_waits_until_process_hangs(node: &MasterSandbox, proc_dir: &s
     };
     set_cpu_seconds(1);
     node.add_settings("LOADING_WAIT=3");
+
     let mut promotion = node.spawn_ha(&["promote"]);
     node.wait_until("it is started", |n| count_calls(n, "systemctl start") > 0);
     for seconds in 2..14 {
@@ -227,6 +231,7 @@ fn assert_promotion_waits_until_process_hangs(node: &MasterSandbox, proc_dir: &s
         set_cpu_seconds(seconds);
         assert!(promotion.0.try_wait().unwrap().is_none(), "{}", node.read("log"));
     }
+
     wait_for_log(node, "promote: mfsmaster hangs while loading the metadata: no activity for 3 s");
     assert!(!promotion.0.wait().unwrap().success());
 }

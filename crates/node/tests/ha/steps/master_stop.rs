@@ -20,6 +20,7 @@ fn mfsmaster_that_saves_for_longer_than_stop_wait_is_not_killed() {
             &format!("{MFSMASTER_PROC_DIR}/stat"),
             "5000000 (mfsmaster) R 1 1 1 0 -1 4194560 1 0 0 0 1 7 0 0 20 0 1 0 5 999 9\n",
         );
+
         let write =
             if writes { r#"echo "wchar: $((n * 2))000000" >"$PROC/5000000/io""# } else { ":" };
         let stores = format!(
@@ -60,12 +61,14 @@ fn end_master_kills_only_an_mfsmaster_that_hangs() {
         .spawn()
         .unwrap();
     ignores_sigterm.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+
     let began = Instant::now();
     assert_eq!(node.ha_exit_status(&["end-master", &ignores_sigterm.id().to_string()]), 0);
     assert!(
         !ignores_sigterm.wait().unwrap().success() && began.elapsed() >= Duration::from_secs(2)
     );
     assert!(node.read("log").contains("killing it"), "{}", node.read("log"));
+
     // If mfs-ha requested the stop, it supervises the process itself.
     node.write("run/stopping", "99999999 stop\n");
     let mut asleep = ChildGuard(Command::new("sleep").arg("60").spawn().unwrap());

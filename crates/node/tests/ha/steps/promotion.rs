@@ -25,6 +25,7 @@ fn promotion_runs_four_steps_and_logs_their_times() {
     for marker in ["silence", "mute", "hung"] {
         node.write(&format!("run/{marker}"), "1\n");
     }
+
     node.write("run/timeline", &"1 old\n".repeat(60));
     assert_succeeds(&node, "promote");
     assert_eq!(held_resources(&node), ACTIVE);
@@ -83,6 +84,7 @@ fn every_failing_step_ends_as_a_demoted_faulty_node() {
                            ) error: 13 (No such chunk)";
             node.fake_program("journalctl", &format!("cat <<'END'\n{journal}\nEND"));
         }
+
         let _service = node.spawn_agent();
         node.notify("master");
         node.wait_until(reason, |n| {
@@ -113,6 +115,7 @@ fn promotion_reports_why_the_volume_cannot_be_mounted() {
              mount ",
         );
     }
+
     node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
     node.assert_refuses(&["promote"], "promote: tmpfs is mounted on ");
     node.set_drbd_state("cs:Unconfigured");
@@ -157,6 +160,7 @@ fn promotion_waits_longer_while_the_peer_saves_metadata() {
     node.set_in_sync("Secondary/Primary");
     node.assert_refuses(&["promote"], "the peer stays primary");
     node.write("log", "");
+
     let mut promotion = node.spawn_ha(&["promote"]);
     wait_for_log(&node, "promote: begin");
     let began = Instant::now();
@@ -183,16 +187,20 @@ fn manual_promotion_is_refused_if_the_witnesses_name_the_peer() {
     let node2 = witnesses.create_master("node2");
     node2.set_drbd_state(OUTDATED);
     assert_succeeds(&node2, "promote");
+
     node2.wait_until("all witnesses name it", |_| {
         witnesses.vote_holders().iter().filter(|holder| *holder == "node2").count() >= 2
     });
     assert!(!node2.read("var/holding").is_empty());
+
     node1.set_drbd_state(OUTDATED);
     node1.assert_refuses(&["promote"], "the witnesses name node2, which may serve already");
     assert_eq!((count_calls(&node1, "drbdadm primary"), node1.exists("var/holding")), (0, false));
+
     // A standby that was shut down cleanly is no reason to wait for unreachable witnesses.
     witnesses.set_all_unreachable(true);
     assert_succeeds(&node1, "promote");
+
     // The witnesses are also ignored if an operator has just confirmed that the peer is dead.
     witnesses.set_all_unreachable(false);
     node1.set_drbd_state(OUTDATED);

@@ -19,6 +19,7 @@ fn start_fake_mfsmaster(node: &MasterSandbox, last_save_ms: u32) {
         "VIP=127.0.0.1 MASTER_PORT={}",
         listener.local_addr().unwrap().port()
     ));
+
     let head = [0, 0, 1, 0xff, 0, 0, 0, 149];
     let answer = [
         &head[..],
@@ -29,6 +30,7 @@ fn start_fake_mfsmaster(node: &MasterSandbox, last_save_ms: u32) {
         &[0; 20],
     ]
     .concat();
+
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let _ = stream.read_exact(&mut [0; 8]).and_then(|()| stream.write_all(&answer));
@@ -74,14 +76,17 @@ fn demote_for_switchover(prepare: impl Fn(&MasterSandbox)) -> (bool, String) {
     node.write("run/switchover", "node2 mfsctl\n");
     node.write("last", "");
     node.write("header", "MFSM 2.0\0\0\0\0\0\0\0\u{15}");
+
     let stores = r#"log=$S/data/mfs/changelog; cat "$S/last" >>"$log.0.mfs"; [ -e "$S/keeps-none" ] || mv "$log.0.mfs" "$log.1.mfs"
         rm -f "$log.0.mfs"; cp "$S/header" "$S/data/mfs/metadata.mfs.back.tmp"; sleep 2"#;
     prepend_to_fake(&node, "systemctl", &format!("[ \"$1\" != stop ] || {{ {stores}; }}"));
     prepare(&node);
     assert_succeeds(&node, "demote");
+
     let killed = master.0.try_wait().unwrap().is_some_and(|status| status.signal() == Some(9));
     let log = node.read("log");
     assert_eq!(killed, log.contains("ended without a store"), "{log}");
+
     // A metalogger or a warm standby can download only the last two changelogs, which must reach
     // back to the last complete save.
     assert!(

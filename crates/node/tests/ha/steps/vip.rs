@@ -99,6 +99,7 @@ fn manually_added_vip_is_removed_from_any_interface_of_the_standby() {
         "2: eth0 inet 10.0.0.1/24 scope global eth0\n\
          3: eth1 inet 127.0.0.9/32 scope global eth1\n",
     );
+
     let _service = node.spawn_agent();
     wait_for_log(&node, "demote: 127.0.0.9 removed");
     assert!(node.read("log").contains("the address 127.0.0.9 is on this standby: removing it"));
@@ -165,6 +166,7 @@ fn isolated_primary_withdraws_both_vips() {
     node.add_settings("NEXT_VIP=127.0.0.8/24");
     assert_succeeds(&node, "promote");
     node.notify("master");
+
     let _service = node.spawn_agent();
     node.set_peer_lost("Primary");
     wait_for_log(&node, "fence: 127.0.0.9 removed until this node has the votes");
@@ -173,6 +175,7 @@ fn isolated_primary_withdraws_both_vips() {
         "{}",
         node.read("log")
     );
+
     node.set_in_sync("Primary/Secondary");
     node.wait_until("both are back", |n| {
         has_address(n, "127.0.0.8") && has_address(n, "127.0.0.9")
@@ -191,6 +194,7 @@ fn interface_lookup_and_arp_announcement_start_no_process_on_a_real_kernel() {
         awk '$1 == "there:" { print $3 }' /proc/net/dev"#;
     node.add_settings("VIP=10.0.0.9");
     node.fake_program("ip", "PATH=${PATH#*:} exec ip \"$@\"");
+
     let out = node
         .command("unshare")
         .args(["--net", "sh", "-c", script])

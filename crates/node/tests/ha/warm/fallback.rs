@@ -103,6 +103,7 @@ fn a_change_that_cannot_be_replayed_raises_an_alert_and_is_retried_after_its_cor
     // master appends to it.
     pair.sh("mkdir mnt/second; f=data/mfs/changelog.0.mfs; sed \
              's/CREATE(1,second,/CREATE(9,second,/' $f >edited; cat edited 1<>$f");
+
     let change = pair.sh("grep ,second, data/mfs/changelog.0.mfs | cut -d: -f1");
     std::fs::create_dir(pair.node.path("alerts")).unwrap();
     pair.start_feeder();
@@ -111,6 +112,7 @@ fn a_change_that_cannot_be_replayed_raises_an_alert_and_is_retried_after_its_cor
         &format!("cannot replay change {},", change.trim()),
     );
     assert_eq!(pair.sh("cat alerts/* | grep -c warm-replay-failed"), "1\n");
+
     std::thread::sleep(std::time::Duration::from_secs(20));
     assert_eq!(
         pair.node.read("log").matches("warm standby: replay-failed").count(),
@@ -118,6 +120,7 @@ fn a_change_that_cannot_be_replayed_raises_an_alert_and_is_retried_after_its_cor
         "the same run is not tried again"
     );
     assert_eq!(pair.status().map(|status| status.state), Some(WarmStandbyState::ReplayFailed));
+
     pair.stop_active(Signal::KILL);
     pair.sh("sed -i 's/CREATE(9,second,/CREATE(1,second,/' data/mfs/changelog.0.mfs");
     pair.start_active(&["-a"]);

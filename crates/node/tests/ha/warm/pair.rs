@@ -48,6 +48,7 @@ impl WarmPair {
             node.write(&wrapper, &format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")));
             node.make_executable(&wrapper);
         }
+
         node.fake_program("ip", "PATH=/usr/sbin:/sbin exec ip \"$@\"");
         node.add_settings(&format!("VIP={VIP} WARM_STANDBY=yes"));
         let etc = node.path("etc").display().to_string();
@@ -62,6 +63,7 @@ impl WarmPair {
         node.write("etc/mfstopology.cfg", "");
         node.write("etc/mfsexports.cfg", "* / rw,alldirs,admin,maproot=0:0\n");
         node.write("data/mfs/metadata.mfs", "MFSM NEW");
+
         let own_cgroup = fs::read_to_string("/proc/self/cgroup")
             .unwrap()
             .lines()
@@ -70,6 +72,7 @@ impl WarmPair {
         {
             fs::create_dir_all(node.path(directory)).unwrap();
         }
+
         node.write("sys/fs/cgroup/cgroup.controllers", "");
         node.write("proc/meminfo", "MemTotal: 8000000 kB\nMemAvailable: 6000000 kB\n");
         let setup = format!(
@@ -80,10 +83,12 @@ impl WarmPair {
             Command::new("unshare").args(["--net", "--mount", "sh", "-c", &setup]).spawn().unwrap(),
         );
         node.wait_until("the namespaces exist", |node| node.exists("isolated"));
+
         let notifications = UnixDatagram::bind(node.path("notify")).unwrap();
         notifications.set_nonblocking(true).unwrap();
         let mut pair =
             Self { node, namespace, active: None, feeder: None, unit: None, notifications };
+
         // The first stop saves metadata with the ID of the file system.
         pair.start_active(&[]);
         pair.stop_active(Signal::TERM);
@@ -240,6 +245,7 @@ impl WarmPair {
                     + 1,
             )
         };
+
         let is_caught_up = |status: WarmStandbyStatus| {
             status.state == WarmStandbyState::Warm && status.next_change == next_change()
         };
@@ -259,6 +265,7 @@ impl WarmPair {
         std::os::unix::fs::symlink(self.tcp_table(), self.node.path("tcp")).unwrap();
         fs::rename(self.node.path("tcp"), self.node.path("proc/net/tcp")).unwrap();
         self.sh("./mfs-ha before-master 2>>log");
+
         let unit = self.spawn_logged(
             self.command("./mfs-ha")
                 .arg("exec-master")
@@ -273,6 +280,7 @@ impl WarmPair {
         });
         self.unit = Some(unit);
         self.wait_until_listening();
+
         let mut buffer = [0; 64];
         let length = self.notifications.recv(&mut buffer).ok()?;
         Some(lossy_text(&buffer[..length]).strip_prefix("MAINPID=").unwrap().parse().unwrap())

@@ -97,6 +97,7 @@ fn changes_are_found_after_a_rotation_and_after_a_clean_stop() {
                      changelog.1.mfs changelog.2.mfs; mv changelog.0.mfs changelog.1.mfs; echo \
                      \"$next: $(date +%s)|SETXATTR(1,user.late,yes,0)\" >changelog.0.mfs");
         }
+
         assert_eq!(pair.promote(), Some(warm_pid), "{}", pair.node.read("log"));
         assert_eq!(pair.sh("touch mnt/third; ls mnt"), "first\nsecond\nthird\n");
         assert_eq!(pair.sh("getfattr -d mnt").contains("user.late"), signal == Signal::KILL);

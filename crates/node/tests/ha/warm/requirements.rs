@@ -13,6 +13,7 @@ fn each_missing_requirement_is_reported() {
     let mfsmaster = RealMfsmaster::find_all().remove(0);
     let mut pair = WarmPair::new(&mfsmaster);
     let real_master = pair.node.read("bin/mfsmaster");
+
     // Each fault is checked before the earlier ones, so none has to be undone.
     type Fault<'a> = &'a dyn Fn(&MasterSandbox);
     let faults: [(Fault, _, _); 8] = [
@@ -50,6 +51,7 @@ fn each_missing_requirement_is_reported() {
         (&|node| node.write("var/down", ""), NotStandby, "the cluster was stopped"),
         (&|node| node.add_settings("WARM_STANDBY=no"), Disabled, "is no"),
     ];
+
     for (fault, state, reason) in faults {
         fault(&pair.node);
         pair.start_feeder();

@@ -61,6 +61,7 @@ impl Workload {
             self.files.push(new.clone());
             return format!("touch {new}");
         }
+
         let index = self.random_below(self.files.len());
         let file = self.files[index].clone();
         match operation {
