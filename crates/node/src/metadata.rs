@@ -83,61 +83,17 @@ pub fn prepare_metadata_for_start(
     select_emergency_files: &mut EmergencyMetadataSelector,
 ) -> Result<StartDecision, String> {
     let data_dir = &environment.data_dir;
-    let (best, clean_metadata) = base::try_find_newest_base(data_dir, None)?;
-    let Some(mut best) = best else {
-        let empty = data_dir.join("metadata.mfs.empty").exists();
-        let more =
-            if empty { " (metadata.mfs.empty would start an EMPTY file system)" } else { "" };
-        return Err(format!("no valid metadata in {}{more}", data_dir.display()));
-    };
-    let mut plan = ChangelogRepairPlan::new(
-        environment,
-        &best,
-        clean_metadata.as_ref().map(|clean_metadata| clean_metadata.version),
-    )?;
-    let has_write_locks = || {
-        locks::find_writes_in_progress(data_dir, plan.changes.next_id)
-            .is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty())
-    };
-    let recovers = clean_metadata
-        .as_ref()
-        .is_none_or(|clean_metadata| clean_metadata.version < plan.changes.next_id)
-        || has_write_locks();
-    let mut emergency_files = Vec::new();
-    let mut fatal_version = None;
-    let mut refused = None;
-    if recovers {
-        emergency_files = select_emergency_files(&StartFiles::new(&best, &plan.changes))?;
-        if emergency_files.is_empty()
-            && best.version.is_multiple_of(FATAL_DIVISOR)
-            && plan.changes.next_id > best.version + 1
-        {
-            fatal_version = Some(best.version);
-            (best, plan) = plan_from_earlier_base(environment, best.version, plan.changes.next_id)?;
-        }
-        let refusals_file = environment.agent_dir.join(REFUSED_CHANGES_FILE);
-        refused = files::read_optional(&refusals_file)
-            .map_err(|e| format!("cannot read {}: {e}: delete it", refusals_file.display()))?;
-        if let Some(refused) = &refused {
-            plan.add_corrections(environment, refused.lines().last().unwrap_or_default())?;
-        }
-    }
+    let start = plan_start(environment, select_emergency_files)?;
 
     // The start is allowed. The changelogs come last, so that they are unchanged if another file
-    // cannot be moved. With -a, mfsmaster would take `metadata.mfs.empty` for metadata.
-    quarantine.move_file_in(&data_dir.join("metadata.mfs.empty"))?;
-    if clean_metadata.is_none() && files::may_exist(&data_dir.join("metadata.mfs")) {
-        log_message("metadata: metadata.mfs is incomplete: moved away");
-        quarantine.move_file_in(&data_dir.join("metadata.mfs"))?;
-    }
-    if let Some(version) = fatal_version {
-        quarantine_metadata_from_version(data_dir, quarantine, version, &best)?;
-    }
-    plan.apply(environment, quarantine, &best)?;
+    // cannot be moved.
+    quarantine_unusable_metadata(data_dir, quarantine, &start)?;
+    let StartPlan { best, repairs, recovers, emergency_files, has_refused_changes, .. } = start;
+    repairs.apply(environment, quarantine, &best)?;
     flushed_length::settle_last_batch(data_dir)
         .map_err(|e| format!("cannot flush the changelog in {}: {e}", data_dir.display()))?;
 
-    let ChangelogRepairPlan { mut changes, sessions, .. } = plan;
+    let ChangelogRepairPlan { mut changes, sessions, .. } = repairs;
     let may_append = recovers && !best.version.is_multiple_of(FATAL_DIVISOR);
     if may_append
         && let Err(reason) =
@@ -160,10 +116,126 @@ pub fn prepare_metadata_for_start(
              {reason}"
         ));
     }
+
     // These appends are optional, but one that failed and could not be undone would make mfsmaster
     // skip the whole changelog.
+    if may_append {
+        check_last_line_is_complete(data_dir)?;
+    }
+
+    if recovers {
+        quarantine.link_current_files(data_dir, !has_refused_changes);
+        if let Err(error) = replace_incomplete_save(data_dir, &best) {
+            log_message(&format!(
+                "metadata: metaloggers and the standby get no usable metadata until the next save: \
+                 {error}"
+            ));
+        }
+    }
+
+    Ok(StartDecision {
+        needs_recovery: recovers,
+        description: describe_start(&best, recovers, changes.next_id),
+        files: StartFiles::new(&best, &changes),
+        version: changes.next_id,
+        uses_emergency_metadata: !emergency_files.is_empty(),
+    })
+}
+
+/// What an allowed start uses, and what must be repaired before it.
+struct StartPlan {
+    /// The metadata file that mfsmaster is to load.
+    best: BaseMetadata,
+    repairs: ChangelogRepairPlan,
+    /// Whether there is a complete `metadata.mfs`.
+    has_clean_metadata: bool,
+    /// Whether mfsmaster must replay the changelogs.
+    recovers: bool,
+    emergency_files: Vec<PathBuf>,
+    /// The version of the newest metadata, if mfsmaster would crash on it. See [`FATAL_DIVISOR`].
+    fatal_version: Option<u64>,
+    /// Whether mfsmaster has refused a change in an earlier start.
+    has_refused_changes: bool,
+}
+
+/// Decides whether mfsmaster may start and from what, without changing any changelog.
+fn plan_start(
+    environment: &MetadataEnvironment,
+    select_emergency_files: &mut EmergencyMetadataSelector,
+) -> Result<StartPlan, String> {
+    let data_dir = &environment.data_dir;
+    let (best, clean_metadata) = base::try_find_newest_base(data_dir, None)?;
+    let Some(mut best) = best else {
+        let empty = data_dir.join("metadata.mfs.empty").exists();
+        let more =
+            if empty { " (metadata.mfs.empty would start an EMPTY file system)" } else { "" };
+        return Err(format!("no valid metadata in {}{more}", data_dir.display()));
+    };
+    let clean_version = clean_metadata.map(|metadata| metadata.version);
+    let mut plan = ChangelogRepairPlan::new(environment, &best, clean_version)?;
+
+    let has_write_locks = || {
+        locks::find_writes_in_progress(data_dir, plan.changes.next_id)
+            .is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty())
+    };
+    let recovers =
+        clean_version.is_none_or(|version| version < plan.changes.next_id) || has_write_locks();
+
+    let mut emergency_files = Vec::new();
+    let mut fatal_version = None;
+    let mut refused = None;
+    if recovers {
+        emergency_files = select_emergency_files(&StartFiles::new(&best, &plan.changes))?;
+        let would_crash = emergency_files.is_empty()
+            && best.version.is_multiple_of(FATAL_DIVISOR)
+            && plan.changes.next_id > best.version + 1;
+        if would_crash {
+            fatal_version = Some(best.version);
+            (best, plan) = plan_from_earlier_base(environment, best.version, plan.changes.next_id)?;
+        }
+
+        let refusals_file = environment.agent_dir.join(REFUSED_CHANGES_FILE);
+        refused = files::read_optional(&refusals_file)
+            .map_err(|e| format!("cannot read {}: {e}: delete it", refusals_file.display()))?;
+        if let Some(refused) = &refused {
+            plan.add_corrections(environment, refused.lines().last().unwrap_or_default())?;
+        }
+    }
+
+    Ok(StartPlan {
+        best,
+        repairs: plan,
+        has_clean_metadata: clean_version.is_some(),
+        recovers,
+        emergency_files,
+        fatal_version,
+        has_refused_changes: refused.is_some(),
+    })
+}
+
+/// Moves the metadata files that mfsmaster must not load into the quarantine.
+fn quarantine_unusable_metadata(
+    data_dir: &Path,
+    quarantine: &QuarantineDirectory,
+    start: &StartPlan,
+) -> Result<(), String> {
+    // With -a, mfsmaster would take `metadata.mfs.empty` for metadata.
+    quarantine.move_file_in(&data_dir.join("metadata.mfs.empty"))?;
+
+    if !start.has_clean_metadata && files::may_exist(&data_dir.join("metadata.mfs")) {
+        log_message("metadata: metadata.mfs is incomplete: moved away");
+        quarantine.move_file_in(&data_dir.join("metadata.mfs"))?;
+    }
+    if let Some(version) = start.fatal_version {
+        quarantine_metadata_from_version(data_dir, quarantine, version, &start.best)?;
+    }
+    Ok(())
+}
+
+/// Fails if the current changelog ends in the middle of a line.
+fn check_last_line_is_complete(data_dir: &Path) -> Result<(), String> {
     let current = ChangelogFile::current(data_dir).path;
-    if may_append && files::may_exist(&current) {
+    if files::may_exist(&current) {
         let (_, last) = changes::read_last_line(&current)
             .map_err(|e| format!("cannot read {}: {e}", current.display()))?;
         if !last.is_empty() && !last.ends_with(b"\n") {
@@ -173,30 +245,21 @@ pub fn prepare_metadata_for_start(
             ));
         }
     }
-    let from = if recovers {
-        quarantine.link_current_files(data_dir, refused.is_none());
-        if let Err(error) = replace_incomplete_save(data_dir, &best) {
-            log_message(&format!(
-                "metadata: metaloggers and the standby get no usable metadata until the next save: \
-                 {error}"
-            ));
-        }
+    Ok(())
+}
+
+/// Describes for the log how a start from `best` reaches `version`.
+fn describe_start(best: &BaseMetadata, recovers: bool, version: u64) -> String {
+    if recovers {
         format!(
             "{} at version {} and changelogs up to version {}",
-            best.name, best.version, changes.next_id
+            best.name, best.version, version
         )
     } else if best.is_fresh {
         "a new, empty file system".to_owned()
     } else {
         format!("metadata.mfs is complete at version {}", best.version)
-    };
-    Ok(StartDecision {
-        needs_recovery: recovers,
-        description: from,
-        files: StartFiles::new(&best, &changes),
-        version: changes.next_id,
-        uses_emergency_metadata: !emergency_files.is_empty(),
-    })
+    }
 }
 
 /// The metadata file and the changelogs that a start needs.

@@ -20,6 +20,8 @@ use crate::{files, log_message, metadata, readers};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_RESTART_INTERVAL_SECONDS: u64 = 3600;
+const QUICK_RECHECK_SECONDS: u64 = 10;
+const SLOW_RECHECK_SECONDS: u64 = 60;
 
 /// Asks mfsmaster at the virtual IP for its metadata version, which is the ID of its next change.
 /// Returns `None` if it reports none.
@@ -92,7 +94,7 @@ pub fn check_for_missing_changes(
 
     let recheck_in =
         |seconds: u64| drop(files::write_atomically(&full_marker, &(now + seconds).to_string()));
-    recheck_in(10);
+    recheck_in(QUICK_RECHECK_SECONDS);
     let state_files = StateFiles::new(settings);
     if run_file("mend").exists()
         || state_files.active_pause(now).is_some()
@@ -106,7 +108,7 @@ pub fn check_for_missing_changes(
         Some(Ok(reached)) => {
             let _ = files::remove_if_exists(&gap_marker);
             // While the volume stays full, check once a minute and report nothing.
-            recheck_in(60);
+            recheck_in(SLOW_RECHECK_SECONDS);
             if space.free_mib >= thresholds.full_below_mib {
                 let _ = files::remove_if_exists(&full_marker);
                 log_message(&format!(
@@ -119,32 +121,48 @@ pub fn check_for_missing_changes(
         Some(Err(reason)) => reason,
     };
 
-    let before = files::read_first_line(&gap_marker);
-    let record_stage =
-        |stage: &str| drop(files::write_atomically(&gap_marker, &format!("{stage} {reason}")));
-    let Some(before) = before else { return record_stage("seen") };
-    recheck_in(60);
+    let Some(recorded) = files::read_first_line(&gap_marker) else {
+        return record_gap_stage(settings, "seen", &reason);
+    };
+    recheck_in(SLOW_RECHECK_SECONDS);
 
-    let before = before.split(' ').next().unwrap_or_default();
-    if !matches!(before, "seen" | "full") {
-        return;
+    let stage = recorded.split(' ').next().unwrap_or_default();
+    if matches!(stage, "seen" | "full") {
+        request_restart_or_alert(settings, space, thresholds, stage, &reason, now);
     }
+}
 
+/// Records how far the handling of missing changes has got, and which changes are missing.
+fn record_gap_stage(settings: &HaSettings, stage: &str, reason: &str) {
+    let _ = files::write_atomically(&settings.run_dir.join("holed"), &format!("{stage} {reason}"));
+}
+
+/// Requests the restart that restores the missing changes named in `reason`, or raises an alert
+/// that says why it cannot. `stage` is the one that the previous check recorded.
+fn request_restart_or_alert(
+    settings: &HaSettings,
+    space: VolumeSpace,
+    thresholds: SpaceThresholds,
+    stage: &str,
+    reason: &str,
+    now: u64,
+) {
+    let run_file = |name: &str| settings.run_dir.join(name);
     let cause = if is_writing_to_deleted_changelog(settings) {
         "somebody deleted changelog.0.mfs"
     } else {
         "the volume was full"
     };
     let message = format!("{cause} and {reason}");
+
     let last_restart_at =
         files::read_first_line(&run_file("mended")).and_then(|at| at.parse::<u64>().ok());
-    if space.free_mib
-        < largest_metadata_file_mib(&settings.data_path) * 2 + thresholds.full_below_mib
-    {
-        if before == "full" {
+    let needed_mib = largest_metadata_file_mib(&settings.data_path) * 2 + thresholds.full_below_mib;
+    if space.free_mib < needed_mib {
+        if stage == "full" {
             return;
         }
-        record_stage("full");
+        record_gap_stage(settings, "full", reason);
         let advice = "free or add space (mfsctl grow), do not stop mfsmaster";
         let lack = format!(
             "mfsmaster has them only in memory, and there is no space to store its metadata ({} \
@@ -157,7 +175,7 @@ pub fn check_for_missing_changes(
             &format!("{message}; {lack}: {advice}"),
         );
     } else if last_restart_at.is_some_and(|at| now < at + MIN_RESTART_INTERVAL_SECONDS) {
-        record_stage("told");
+        record_gap_stage(settings, "told", reason);
         let again = "mfsmaster was already restarted for that within the last hour and is not \
                      restarted again";
         let advice = "it stores its metadata at the next full hour; do not stop it before";
@@ -167,7 +185,7 @@ pub fn check_for_missing_changes(
             &format!("{message}; {again}: {advice}"),
         );
     } else {
-        record_stage("restarting");
+        record_gap_stage(settings, "restarting", reason);
         let _ = files::write_atomically(&run_file("mended"), &now.to_string());
         let _ = files::write_atomically(&run_file("mend"), &message);
     }
@@ -206,8 +224,7 @@ pub fn verify_after_restart(settings: &HaSettings) {
             let reason = other
                 .and_then(Result::err)
                 .unwrap_or_else(|| "mfsmaster does not report its version".to_owned());
-            let _ =
-                files::write_atomically(&settings.run_dir.join("holed"), &format!("told {reason}"));
+            record_gap_stage(settings, "told", &reason);
             raise_alert(
                 AlertSeverity::Critical,
                 "volume-hole",

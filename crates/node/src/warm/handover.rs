@@ -5,12 +5,13 @@
 //! start would reach. The feeder answers with one [`HandoverReply`].
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use moosefs::metadata::MetadataSummary;
 use moosefs::protocol::ReleaseVersion;
 use rustix::process::{Pid, setpriority_process};
 
@@ -25,6 +26,10 @@ use crate::settings::{HaSettings, LAST_CORRECTION_FILE};
 
 /// The most bytes of changes that are read from the volume before the warm process must take them.
 const MAX_BACKLOG_BYTES: usize = 1 << 20;
+/// How long the feeder waits for the request on a new connection.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// mfsmaster's default for `NICE_LEVEL`.
+const DEFAULT_NICE_LEVEL: i32 = -19;
 
 type HandoverResult<T> = Result<T, Box<dyn std::error::Error>>;
 
@@ -50,23 +55,24 @@ impl HandoverReply {
         let version = line
             .strip_prefix("released ")
             .and_then(|version| version.strip_suffix('\n')?.parse().ok());
-        version.map_or_else(
-            || {
-                Self::Refused(
-                    line.strip_prefix("refused ")
-                        .unwrap_or("the feeder has died")
-                        .trim()
-                        .to_owned(),
-                )
-            },
-            Self::Released,
-        )
+        if let Some(version) = version {
+            return Self::Released(version);
+        }
+
+        let reason = line.strip_prefix("refused ").unwrap_or("the feeder has died");
+        Self::Refused(reason.trim().to_owned())
     }
 }
 
 /// Returns the path of the socket on which the feeder listens while the standby is warm.
 pub fn socket_path(settings: &HaSettings) -> PathBuf {
     settings.run_dir.join("warm-standby.sock")
+}
+
+/// Returns the pid of the process at the other end of `connection`.
+pub fn peer_pid(connection: &UnixStream) -> io::Result<u32> {
+    let credentials = rustix::net::sockopt::socket_peercred(connection)?;
+    Ok(credentials.pid.as_raw_nonzero().get().cast_unsigned())
 }
 
 /// Returns the path from which the warm process reads its configuration, at its start and at each
@@ -104,25 +110,24 @@ pub fn hand_over(
     warm: &mut WarmMaster,
     connection: &UnixStream,
 ) -> HandoverResult<u64> {
-    connection.set_read_timeout(Some(Duration::from_secs(1)))?;
+    connection.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     let mut request = String::new();
     BufReader::new(connection).read_line(&mut request)?;
     let target_version: u64 = request.trim().parse()?;
-    let requester = rustix::net::sockopt::socket_peercred(connection)?
-        .pid
-        .as_raw_nonzero()
-        .get()
-        .cast_unsigned();
+    let requester = peer_pid(connection)?;
 
     check_same_account(settings, warm.process.pid())?;
     let newest_base = check_same_file_system(settings, warm)?;
+
     apply_changes_from_volume(settings, warm, target_version)?;
     if needs_session_grace(warm.release) {
         grant_session_grace(settings, warm, &newest_base)?;
     }
     while !warm.process.poll_applied()? {}
+
     requirements::check_no_master_listens(settings).map_err(|reason| reason.text)?;
     move_into_unit(settings, warm.process.pid(), requester)?;
+    link_regular_config(settings)?;
     warm.process.release(&settings.data_path)?;
     Ok(warm.history.next_id())
 }
@@ -133,18 +138,14 @@ pub fn hand_over(
 fn check_same_account(settings: &HaSettings, pid: u32) -> HandoverResult<()> {
     let (user, group, _) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)?;
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+
     // The last of the four IDs decides on file access.
     let id_of = |key: &str| {
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix(key))?
-            .split_whitespace()
-            .last()?
-            .parse()
-            .ok()
+        let ids = status.lines().find_map(|line| line.strip_prefix(key))?;
+        ids.split_whitespace().last()?.parse().ok()
     };
-
-    if (id_of("Uid:"), id_of("Gid:")) != (Some(user), Some(group)) {
+    let is_same_account = id_of("Uid:") == Some(user) && id_of("Gid:") == Some(group);
+    if !is_same_account {
         return Err(
             format!("mfsmaster's account has changed to {user}:{group} since the load").into()
         );
@@ -155,13 +156,10 @@ fn check_same_account(settings: &HaSettings, pid: u32) -> HandoverResult<()> {
 /// Fails if the volume has another file system, or if a start has corrected changes that the warm
 /// process has already applied. Returns the name of the newest metadata file.
 fn check_same_file_system(settings: &HaSettings, warm: &WarmMaster) -> HandoverResult<String> {
-    let newest = base::try_find_newest_base(&settings.data_path, None)?
-        .0
-        .ok_or("the volume has no metadata")?;
-    let volume_id = moosefs::metadata::MetadataSummary::read(File::open(
-        settings.data_path.join(&newest.name),
-    )?)?
-    .file_system_id();
+    let (newest, _) = base::try_find_newest_base(&settings.data_path, None)?;
+    let newest = newest.ok_or("the volume has no metadata")?;
+    let newest_file = File::open(settings.data_path.join(&newest.name))?;
+    let volume_id = MetadataSummary::read(newest_file)?.file_system_id();
     if volume_id != warm.file_system_id {
         return Err("the volume has another file system".into());
     }
@@ -170,9 +168,10 @@ fn check_same_file_system(settings: &HaSettings, warm: &WarmMaster) -> HandoverR
     // the corrected changes.
     let corrected_at =
         files::read_optional(&settings.agent_directory().join(LAST_CORRECTION_FILE))?;
-    if corrected_at.is_some_and(|version| {
-        !version.trim().parse().is_ok_and(|version: u64| version < warm.history.next_id())
-    }) {
+    let has_all_corrections = corrected_at.is_none_or(|version| {
+        version.trim().parse().is_ok_and(|version: u64| version < warm.history.next_id())
+    });
+    if !has_all_corrections {
         return Err("the changelogs on the volume were corrected".into());
     }
     Ok(newest.name)
@@ -196,19 +195,17 @@ fn apply_changes_from_volume(
     }
 
     for path in needed.iter().rev() {
-        for_each_change_from(
-            &mut File::open(path)?,
-            first_id,
-            |line, text| -> HandoverResult<()> {
-                if warm.history.follow_volume(line, text)? {
-                    warm.feed(text);
-                }
-                while warm.process.backlog() > MAX_BACKLOG_BYTES {
-                    warm.process.send_some()?;
-                }
-                Ok(())
-            },
-        )?;
+        let mut changelog = File::open(path)?;
+        for_each_change_from(&mut changelog, first_id, |line, text| -> HandoverResult<()> {
+            let is_new = warm.history.follow_volume(line, text)?;
+            if is_new {
+                warm.feed(text);
+            }
+            while warm.process.backlog() > MAX_BACKLOG_BYTES {
+                warm.process.send_some()?;
+            }
+            Ok(())
+        })?;
     }
     Ok(warm.history.changes.finish_comparison(target_version)?)
 }
@@ -220,11 +217,11 @@ fn grant_session_grace(
     warm: &mut WarmMaster,
     newest_base: &str,
 ) -> HandoverResult<()> {
-    let sustain = sessions::parse_sustain_time(
-        config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref(),
-    );
-    let earliest = (jiff::Timestamp::now().as_second().cast_unsigned() + sessions::RECONNECT_GRACE)
-        .saturating_sub(sustain);
+    let configured = config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME");
+    let sustain = sessions::parse_sustain_time(configured.as_deref());
+    let now = jiff::Timestamp::now().as_second().cast_unsigned();
+    let earliest = (now + sessions::RECONNECT_GRACE).saturating_sub(sustain);
+
     let endangered = warm.history.sessions_disconnected_before(earliest);
     if endangered.is_empty() {
         return Ok(());
@@ -234,9 +231,9 @@ fn grant_session_grace(
         .iter()
         .map(|session| (earliest, format!("SESDISCONNECTED({session})")))
         .collect();
-
     // A restore compares histories by the time of their last change, so that time must stay.
     new.push((warm.history.last_time(), corrections::NO_OP_CHANGE.to_owned()));
+
     let mut sequence =
         ChangeSequence { next_id: warm.history.next_id(), changelog_numbers: Vec::new() };
     metadata::append_changes(&settings.data_path, newest_base, &mut sequence, &new)?;
@@ -244,14 +241,14 @@ fn grant_session_grace(
 }
 
 /// Makes the warm process and its children part of the unit of process `requester`, with the
-/// priority, the OOM score and the configuration that a cold start would have.
+/// priority and the OOM score that a cold start would have.
 fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverResult<()> {
-    let proc_file = |pid: u32, name: &str| PathBuf::from(format!("/proc/{pid}/{name}"));
     let cgroups = fs::read_to_string(proc_file(requester, "cgroup"))?;
     let cgroup = cgroups
         .lines()
         .find_map(|line| line.strip_prefix("0::/"))
         .ok_or("mfsmaster's unit has no cgroup of version 2")?;
+    let cgroup_procs = settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs");
 
     // mfsmaster applies this setting only at its start, when the warm process had it turned off.
     let is_oom_exempt = config::read_config_value(&settings.master_cfg, "DISABLE_OOM_KILLER")
@@ -259,18 +256,10 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
     let unit_oom_score = fs::read(proc_file(requester, "oom_score_adj"))?;
     let nice = config::read_config_value(&settings.master_cfg, "NICE_LEVEL")
         .and_then(|level| level.parse().ok())
-        .unwrap_or(-19);
-    let is_child = |other: &u32| {
-        fs::read_to_string(proc_file(*other, "status"))
-            .is_ok_and(|text| text.contains(&format!("\nPPid:\t{pid}\n")))
-    };
-    let children = machine::list_pids("/proc".as_ref()).into_iter().filter(is_child);
+        .unwrap_or(DEFAULT_NICE_LEVEL);
 
-    for member in children.chain([pid]) {
-        fs::write(
-            settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs"),
-            format!("{member}\n"),
-        )?;
+    for member in children_of(pid).chain([pid]) {
+        fs::write(&cgroup_procs, format!("{member}\n"))?;
         // mfsmaster, too, runs on without these where the system does not permit them.
         let _ = fs::write(proc_file(member, "oom_score_adj"), &unit_oom_score);
         if is_oom_exempt {
@@ -278,10 +267,26 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
         }
         let _ = setpriority_process(Pid::from_raw(member.cast_signed()), nice);
     }
+    Ok(())
+}
 
+/// Makes the next reload of the warm process read the configuration that a cold start would have.
+fn link_regular_config(settings: &HaSettings) -> HandoverResult<()> {
     // mfsmaster reloads its configuration as its own user.
     let mode = fs::metadata(&settings.run_dir)?.permissions().mode();
     fs::set_permissions(&settings.run_dir, PermissionsExt::from_mode(mode | 0o111))?;
+
     files::remove_if_exists(&warm_config_path(settings))?;
     Ok(symlink(&settings.master_cfg, warm_config_path(settings))?)
+}
+
+fn children_of(parent: u32) -> impl Iterator<Item = u32> {
+    let parent_line = format!("\nPPid:\t{parent}\n");
+    machine::list_pids("/proc".as_ref()).into_iter().filter(move |pid| {
+        fs::read_to_string(proc_file(*pid, "status")).is_ok_and(|text| text.contains(&parent_line))
+    })
+}
+
+fn proc_file(pid: u32, name: &str) -> PathBuf {
+    PathBuf::from(format!("/proc/{pid}/{name}"))
 }

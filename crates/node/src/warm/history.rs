@@ -10,6 +10,8 @@ use moosefs::metadata::{ChangelogLine, ChangelogReader};
 /// mfsmaster reads a line into a buffer of 200,000 bytes. It would take the rest of a longer one
 /// for the end of the changelog.
 const MAX_REPLAYABLE_LINE: usize = 199_990;
+/// The search for a change begins this far before the end of a changelog.
+const INITIAL_TAIL_BYTES: u64 = 32 << 10;
 
 /// The changelog lines that the warm process has applied, and what follows from them for its
 /// sessions.
@@ -51,31 +53,39 @@ impl AppliedHistory {
     /// # Errors
     /// `text` is not the next change, or mfsmaster could not read it.
     pub fn append(&mut self, text: &[u8]) -> Result<(), String> {
+        let is_replayable = text.len() <= MAX_REPLAYABLE_LINE && !text.contains(&b'\n');
         let line = ChangelogLine::parse(text)
-            .filter(|_| text.len() <= MAX_REPLAYABLE_LINE && !text.contains(&b'\n'));
-        let line =
-            line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id()))?;
+            .filter(|_| is_replayable)
+            .ok_or_else(|| format!("change {} is damaged or too long", self.next_id()))?;
         self.changes.append(line.id, text.to_vec()).map_err(|gap| gap.to_string())?;
 
+        self.update_sessions(&line, text);
+        self.last_time = line.time;
+        Ok(())
+    }
+
+    /// Records the effect of a change on the sessions, if it has one.
+    fn update_sessions(&mut self, line: &ChangelogLine, text: &[u8]) {
         let number = |digits: &[u8]| std::str::from_utf8(digits).ok()?.parse::<u32>().ok();
         match line.operation {
-            "SESADD" => self.sessions.extend(
-                text.rsplit(|byte| *byte == b':')
-                    .next()
-                    .and_then(number)
-                    .map(|session| (session, 0)),
-            ),
+            "SESADD" => {
+                let result = text.rsplit(|byte| *byte == b':').next();
+                if let Some(session) = result.and_then(number) {
+                    self.sessions.insert(session, 0);
+                }
+            }
             "SESDISCONNECTED" => {
-                self.sessions.extend(number(line.arguments).map(|session| (session, line.time)))
+                if let Some(session) = number(line.arguments) {
+                    self.sessions.insert(session, line.time);
+                }
             }
             "SESDEL" => {
-                drop(number(line.arguments).and_then(|session| self.sessions.remove(&session)))
+                if let Some(session) = number(line.arguments) {
+                    self.sessions.remove(&session);
+                }
             }
             _ => {}
         }
-
-        self.last_time = line.time;
-        Ok(())
     }
 
     /// Processes a line from a changelog of the master that has saved the metadata. Returns whether
@@ -84,10 +94,12 @@ impl AppliedHistory {
     /// The change directly before the saved metadata is remembered, so that a history without later
     /// changes can be verified too.
     pub fn follow_master(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
-        if line.id + 1 == self.next_id() && !self.changes.is_verifiable() {
+        let is_last_applied = line.id + 1 == self.next_id();
+        if is_last_applied && !self.changes.is_verifiable() {
             self.changes = AppliedChanges::new(self.next_id(), Some(text.to_vec()));
             self.last_time = line.time;
         }
+
         if line.id < self.next_id() { Ok(false) } else { self.append(text).map(|()| true) }
     }
 
@@ -111,17 +123,21 @@ pub fn for_each_change_from<E: From<io::Error>>(
     mut visit: impl FnMut(&ChangelogLine, &[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
     let size = changelog.seek(SeekFrom::End(0))?;
-    let mut tail = 32_u64 << 10;
-    while tail < size
-        && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id)
-    {
+    let mut tail = INITIAL_TAIL_BYTES;
+    while tail < size {
+        let mut lines = read_tail(changelog, size, tail)?;
+        let reaches_back = lines.next_change()?.is_some_and(|line| line.id <= first_id);
+        if reaches_back {
+            break;
+        }
         tail *= 2;
     }
 
     let mut lines = read_tail(changelog, size, tail.min(size))?;
     while let Some(extent) = lines.read_line()? {
         if let Some(line) = ChangelogLine::parse(&lines.line)
-            .filter(|line| extent.has_newline && line.id >= first_id)
+            && extent.has_newline
+            && line.id >= first_id
         {
             visit(&line, &lines.line)?;
         }

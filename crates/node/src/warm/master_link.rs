@@ -20,9 +20,11 @@ use crate::machine::{config, uptime_ms};
 use crate::settings::HaSettings;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The master sends something every second, unless it is busy with one long operation.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 const KEEPALIVE_INTERVAL_MS: u64 = 1000;
+const DEFAULT_METALOGGER_PORT: u16 = 9419;
 
 /// A connection to the metalogger port of the active master.
 pub struct MasterLink {
@@ -52,7 +54,8 @@ impl MasterLink {
     pub fn connect(settings: &HaSettings) -> io::Result<Self> {
         let port = config::read_config_value(&settings.master_cfg, "MATOML_LISTEN_PORT")
             .and_then(|port| port.parse().ok());
-        let stream = connect_to_vip(settings, port.unwrap_or(9419))?;
+        let stream = connect_to_vip(settings, port.unwrap_or(DEFAULT_METALOGGER_PORT))?;
+
         let keepalive = Keepalive { stream: stream.try_clone()?, next_at: 0 };
         Ok(Self {
             stream,
@@ -67,23 +70,20 @@ impl MasterLink {
         &mut self,
         file: MasterFile,
     ) -> io::Result<(MasterDownload<'_, TcpStream>, &mut Keepalive)> {
-        Ok((
-            MasterDownload::open(&mut self.stream, file).map_err(io::Error::other)?,
-            &mut self.keepalive,
-        ))
+        let download = MasterDownload::open(&mut self.stream, file).map_err(io::Error::other)?;
+        Ok((download, &mut self.keepalive))
     }
 
     /// Returns the header of the master's saved metadata, and the ID of the oldest change that can
     /// be downloaded, if there is one.
     pub fn survey(&mut self) -> io::Result<(MetadataSummary, Option<u64>)> {
         let saved = MetadataSummary::read(self.download(MasterFile::Metadata)?.0)?;
+
         let mut first_ids = Vec::new();
         for file in [MasterFile::PreviousChangelog, MasterFile::CurrentChangelog] {
-            first_ids.extend(
-                ChangelogReader::new(self.download(file)?.0, u64::MAX)
-                    .next_change()?
-                    .map(|line| line.id),
-            );
+            let (changelog, _) = self.download(file)?;
+            let mut reader = ChangelogReader::new(changelog, u64::MAX);
+            first_ids.extend(reader.next_change()?.map(|line| line.id));
         }
         Ok((saved, first_ids.into_iter().min()))
     }
@@ -91,12 +91,9 @@ impl MasterLink {
     /// Asks the master for all changes from `first_change` on. From then on nothing blocks.
     pub fn subscribe(&mut self, first_change: u64) -> io::Result<()> {
         let (major, minor, patch) = WARM_STANDBY_PROTOCOL_VERSION;
-        subscribe_to_changes(
-            &mut self.stream,
-            ReleaseVersion::new(major, minor, patch),
-            first_change,
-        )
-        .map_err(io::Error::other)?;
+        let version = ReleaseVersion::new(major, minor, patch);
+        subscribe_to_changes(&mut self.stream, version, first_change).map_err(io::Error::other)?;
+
         self.last_received_at = uptime_ms();
         self.stream.set_nonblocking(true)
     }
@@ -111,13 +108,14 @@ impl MasterLink {
                 self.decoder.decode(&buffer[..count]).map_err(io::Error::other)
             }
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
-            Err(_)
-                if Duration::from_millis(uptime_ms() - self.last_received_at) > SILENCE_TIMEOUT =>
-            {
-                Err(io::ErrorKind::TimedOut.into())
-            }
+            Err(_) if self.silent_for() > SILENCE_TIMEOUT => Err(io::ErrorKind::TimedOut.into()),
             Err(_) => Ok(Vec::new()),
         }
+    }
+
+    /// Returns the time since the master last sent something.
+    fn silent_for(&self) -> Duration {
+        Duration::from_millis(uptime_ms() - self.last_received_at)
     }
 }
 
@@ -140,15 +138,13 @@ impl MasterRunWatch {
 /// Queries the status of the mfsmaster at the virtual IP.
 pub fn query_master_info(settings: &HaSettings) -> io::Result<MasterInfo> {
     let mut stream = connect_to_vip(settings, settings.master_port)?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+    stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
     MasterClient::query_info(&mut stream).map_err(io::Error::other)
 }
 
 fn connect_to_vip(settings: &HaSettings, port: u16) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(
-        &SocketAddr::new(settings.vip.parse().map_err(io::Error::other)?, port),
-        CONNECT_TIMEOUT,
-    )?;
+    let vip = settings.vip.parse().map_err(io::Error::other)?;
+    let stream = TcpStream::connect_timeout(&SocketAddr::new(vip, port), CONNECT_TIMEOUT)?;
     stream.set_read_timeout(Some(SILENCE_TIMEOUT))?;
     stream.set_write_timeout(Some(SILENCE_TIMEOUT))?;
     stream.set_nodelay(true)?;

@@ -28,7 +28,9 @@ pub const STAGED_METADATA: &str = "metadata.mfs.back";
 const WAITING_SETTINGS: &str = "DATA_PATH = .\nNICE_LEVEL = 10\nDISABLE_OOM_KILLER = 0\n";
 /// A process that has neither run nor taken any input for this long is frozen.
 const FROZEN_AFTER_MS: u64 = 10_000;
-const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+const FULL_PIPE_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+const LOAD_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_KEPT_OUTPUT: usize = 8192;
 /// The pipes are in a directory of mfsmaster's account, which could replace them with links.
 const PIPE_FLAGS: i32 = OFlags::NONBLOCK.union(OFlags::NOFOLLOW).bits().cast_signed();
@@ -106,37 +108,9 @@ impl WarmProcess {
         command_prefix: &[String],
     ) -> Result<Self, ProcessError> {
         let directory = &staging.0;
-        crate::files::remove_if_exists(config_path)?;
-        let mut config_file =
-            File::options().write(true).create_new(true).mode(0o600).open(config_path)?;
-        config_file.write_all(&[config_text, b"\n", WAITING_SETTINGS.as_bytes()].concat())?;
-
-        // Links keep the order of the directory's entries stable while their targets are replaced.
-        for number in 0..2 {
-            symlink(format!("target.{number}"), directory.join(format!("changelog.{number}.mfs")))?;
-        }
-        let links =
-            fs::read_dir(directory)?.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
-        let [feed_path, barrier_path] = <[PathBuf; 2]>::try_from(
-            links.map(|target| directory.join(target)).collect::<Vec<_>>(),
-        )
-        .map_err(|_| io::Error::other("the staging directory cannot be listed"))?;
-        // With equal first and last IDs, mfsmaster computes no progress, in which it could divide
-        // by zero.
-        fs::write(&feed_path, format!("{version}: probe\n{version}: probe\n"))?;
-        for pipe in [&barrier_path, &directory.join("feed")] {
-            mknodat(CWD, pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)
-                .map_err(io::Error::from)?;
-        }
-        fs::write(directory.join("empty"), "")?;
-        let (user, group, _) =
-            config::resolve_master_account(&settings.master_cfg, &settings.passwd)
-                .map_err(io::Error::other)?;
-        for path in
-            fs::read_dir(directory)?.flatten().map(|entry| entry.path()).chain([directory.clone()])
-        {
-            chown(path, Some(user), Some(group))?;
-        }
+        write_waiting_config(config_path, config_text)?;
+        let [feed_path, barrier_path] = create_changelogs(directory, version)?;
+        give_to_master_account(settings, directory)?;
 
         let feed = File::options()
             .read(true)
@@ -145,6 +119,7 @@ impl WarmProcess {
             .open(directory.join("feed"))?;
         let (output_pipe, output_writer) = io::pipe()?;
         fcntl_setfl(&output_pipe, OFlags::NONBLOCK).map_err(io::Error::from)?;
+
         std::env::set_current_dir(directory)?;
         let command = [
             settings.master_bin.as_str(),
@@ -158,6 +133,7 @@ impl WarmProcess {
         let pid = launcher::spawn_sharing_directory(&argv, feed.as_fd(), output_writer.as_fd())?;
         // If memory runs short, the kernel kills this process first.
         let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "1000\n");
+
         Ok(Self {
             pid,
             ownership: Ownership::Child,
@@ -184,9 +160,10 @@ impl WarmProcess {
         let Ok(barrier) =
             File::options().write(true).custom_flags(PIPE_FLAGS).open(&self.barrier_path)
         else {
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(LOAD_POLL_INTERVAL);
             return self.check_progress().map(|()| false);
         };
+
         fs::rename(self.staging.0.join("feed"), &self.feed_path)?;
         fs::rename(self.staging.0.join("empty"), &self.barrier_path)?;
         fs::remove_file(self.staging.0.join(STAGED_METADATA))?;
@@ -214,6 +191,7 @@ impl WarmProcess {
         if self.unsent.is_empty() {
             return Ok(());
         }
+
         match self.feed.write(&self.unsent) {
             Ok(count) => {
                 self.unsent.drain(..count);
@@ -221,7 +199,7 @@ impl WarmProcess {
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let _ = poll(&mut [PollFd::new(&self.feed, PollFlags::OUT)], Some(&POLL_INTERVAL));
+                let _ = poll(&mut [PollFd::new(&self.feed, PollFlags::OUT)], Some(&FULL_PIPE_WAIT));
                 self.check_progress()
             }
             Err(error) => Err(error.into()),
@@ -234,11 +212,14 @@ impl WarmProcess {
         if !self.unsent.is_empty() {
             return self.send_some().map(|()| false);
         }
+
         let is_pipe_empty = rustix::io::ioctl_fionread(&self.feed).map_err(io::Error::from)? == 0;
-        if is_pipe_empty && self.scheduler_state() == Some('S') {
+        let waits_for_input = is_pipe_empty && self.scheduler_state() == Some('S');
+        if waits_for_input {
             return Ok(true);
         }
-        std::thread::sleep(Duration::from_millis(2));
+
+        std::thread::sleep(APPLY_POLL_INTERVAL);
         self.check_progress().map(|()| false)
     }
 
@@ -252,6 +233,7 @@ impl WarmProcess {
         // The process would block if nobody read its output.
         let _ = self.output_pipe.read_to_end(&mut self.output);
         self.output.drain(..self.output.len().saturating_sub(MAX_KEPT_OUTPUT));
+
         let Some(status) = status else { return Ok(()) };
         if status.stopped() {
             return Err(ProcessError::Frozen);
@@ -279,14 +261,13 @@ impl WarmProcess {
     /// Fails if the process has ended, or has been idle for too long although it has work.
     fn check_progress(&mut self) -> Result<(), ProcessError> {
         self.check_alive()?;
-        if matches!(self.scheduler_state(), Some('R' | 'D')) {
+        let is_working = matches!(self.scheduler_state(), Some('R' | 'D'));
+        if is_working {
             self.last_activity_at = uptime_ms();
         }
-        if uptime_ms() > self.last_activity_at + FROZEN_AFTER_MS {
-            Err(ProcessError::Frozen)
-        } else {
-            Ok(())
-        }
+
+        let is_frozen = uptime_ms() > self.last_activity_at + FROZEN_AFTER_MS;
+        if is_frozen { Err(ProcessError::Frozen) } else { Ok(()) }
     }
 
     fn scheduler_state(&self) -> Option<char> {
@@ -294,9 +275,9 @@ impl WarmProcess {
     }
 
     fn wait(&self, options: WaitOptions) -> Option<WaitStatus> {
-        waitpid(Some(Pid::from_raw(self.pid.cast_signed())?), options)
-            .ok()?
-            .map(|(_, status)| status)
+        let pid = Pid::from_raw(self.pid.cast_signed())?;
+        let (_, status) = waitpid(Some(pid), options).ok()??;
+        Some(status)
     }
 }
 
@@ -305,13 +286,58 @@ impl Drop for WarmProcess {
         if self.ownership == Ownership::HandedOver {
             return;
         }
-        if let Some(pid) =
-            Pid::from_raw(self.pid.cast_signed()).filter(|_| self.ownership == Ownership::Child)
+
+        if self.ownership == Ownership::Child
+            && let Some(pid) = Pid::from_raw(self.pid.cast_signed())
         {
             let _ = kill_process(pid, Signal::KILL);
             self.wait(WaitOptions::empty());
         }
+
         // The volume could not be unmounted if it stayed the working directory.
         let _ = std::env::set_current_dir("/");
     }
+}
+
+/// Writes `config_text`, followed by the settings for the wait, to a new file at `config_path`.
+fn write_waiting_config(config_path: &Path, config_text: &[u8]) -> io::Result<()> {
+    crate::files::remove_if_exists(config_path)?;
+    let mut config_file =
+        File::options().write(true).create_new(true).mode(0o600).open(config_path)?;
+    config_file.write_all(&[config_text, b"\n", WAITING_SETTINGS.as_bytes()].concat())
+}
+
+/// Creates the two changelogs that mfsmaster finds in `directory`, and the files `feed` and `empty`
+/// that later replace them. Returns the paths of the feed and of the barrier.
+fn create_changelogs(directory: &Path, version: u64) -> io::Result<[PathBuf; 2]> {
+    // Links keep the order of the directory's entries stable while their targets are replaced.
+    for number in 0..2 {
+        symlink(format!("target.{number}"), directory.join(format!("changelog.{number}.mfs")))?;
+    }
+    let links =
+        fs::read_dir(directory)?.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
+    let targets: Vec<PathBuf> = links.map(|target| directory.join(target)).collect();
+    let [feed_path, barrier_path] = <[PathBuf; 2]>::try_from(targets)
+        .map_err(|_| io::Error::other("the staging directory cannot be listed"))?;
+
+    // With equal first and last IDs, mfsmaster computes no progress, in which it could divide
+    // by zero.
+    fs::write(&feed_path, format!("{version}: probe\n{version}: probe\n"))?;
+    for pipe in [&barrier_path, &directory.join("feed")] {
+        mknodat(CWD, pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
+    }
+    fs::write(directory.join("empty"), "")?;
+    Ok([feed_path, barrier_path])
+}
+
+/// Makes mfsmaster's account the owner of `directory` and its entries.
+fn give_to_master_account(settings: &HaSettings, directory: &Path) -> io::Result<()> {
+    let (user, group, _) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)
+        .map_err(io::Error::other)?;
+
+    let entries = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
+    for path in entries.chain([directory.to_owned()]) {
+        chown(path, Some(user), Some(group))?;
+    }
+    Ok(())
 }

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use signal_hook::iterator::Signals;
 
-use super::handover::{HandoverReply, socket_path, warm_config_path};
+use super::handover::{HandoverReply, peer_pid, socket_path, warm_config_path};
 use super::{master_link, status};
 use crate::machine::{self, LocalMachine};
 use crate::settings::HaSettings;
@@ -25,6 +25,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The limit for the whole handover, even while it makes progress.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How often this process checks whether the promoted mfsmaster still runs.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const LOCK_FILE: &str = ".mfsmaster.lock";
 
 type PromotionResult<T> = Result<T, Box<dyn std::error::Error>>;
@@ -36,10 +38,8 @@ type PromotionResult<T> = Result<T, Box<dyn std::error::Error>>;
 /// # Errors
 /// A failed promotion has changed the volume, and the start check now refuses it.
 pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
-    let Some(pid) = status::read_status(settings)
-        .and_then(|status| status.pid)
-        .filter(|pid| is_warm_process(settings, *pid))
-    else {
+    let reported_pid = status::read_status(settings).and_then(|status| status.pid);
+    let Some(pid) = reported_pid.filter(|pid| is_warm_process(settings, *pid)) else {
         return Ok(false);
     };
 
@@ -52,11 +52,14 @@ pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
         Err(reason) => {
             send_signal(pid, Signal::KILL);
             log_message(&format!("warm standby: not used, mfsmaster loads the metadata: {reason}"));
+
             // A process that was released holds the ports until it is gone. One that was not may
             // take its time to free its memory.
-            if fs::read_link(warm_config_path(settings)).is_ok() {
+            let was_released = fs::read_link(warm_config_path(settings)).is_ok();
+            if was_released {
                 wait_for_exit(pid);
             }
+
             if list_data_files(settings) != volume_before {
                 start::run_before_master(settings)?;
             }
@@ -73,33 +76,12 @@ fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)
     let systemd = SystemdNotifier::from_environment()
         .ok_or("mfsmaster's unit lacks NotifyAccess=main: run mfsctl provision")?;
     let lock = lock_data_directory(settings)?;
+
     let mut feeder = UnixStream::connect(socket_path(settings)).map_err(|_| "it is not ready")?;
-    let feeder_pid =
-        rustix::net::sockopt::socket_peercred(&feeder)?.pid.as_raw_nonzero().get().cast_unsigned();
-    writeln!(feeder, "{target_version}")?;
-    feeder.set_nonblocking(true)?;
+    let version = request_release(&mut feeder, pid, target_version)?;
 
-    let mut reply = Vec::new();
-    let has_replied = || {
-        !feeder
-            .read_to_end(&mut reply)
-            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-            || reply.ends_with(b"\n")
-    };
-    if let Err(reason) = wait_while_active(&[feeder_pid, pid], has_replied) {
-        // It must not write to the volume if it wakes up later. systemd starts a new one.
-        send_signal(feeder_pid, Signal::KILL);
-        wait_for_exit(feeder_pid);
-        return Err(format!("the feeder does not answer: {reason}").into());
-    }
-
-    let version = match HandoverReply::parse(&String::from_utf8_lossy(&reply)) {
-        HandoverReply::Released(version) => version,
-        HandoverReply::Refused(reason) => return Err(reason.into()),
-    };
     wait_while_active(&[pid], || machine::is_port_listening(&settings.proc, settings.master_port))
         .map_err(|reason| format!("it does not listen: {reason}"))?;
-
     let served = query_served_version(settings, pid)?;
     if served < version {
         return Err(format!("it serves version {served} instead of {version}").into());
@@ -116,19 +98,45 @@ fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)
     Ok((lock, signals))
 }
 
+/// Asks the feeder to bring the warm process to `target_version` and release it. Returns the
+/// version at which it was released. A feeder that does not answer is killed.
+fn request_release(feeder: &mut UnixStream, pid: u32, target_version: u64) -> PromotionResult<u64> {
+    let feeder_pid = peer_pid(feeder)?;
+    writeln!(feeder, "{target_version}")?;
+    feeder.set_nonblocking(true)?;
+
+    let mut reply = Vec::new();
+    let has_replied = || {
+        let read = feeder.read_to_end(&mut reply);
+        let is_open = read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        !is_open || reply.ends_with(b"\n")
+    };
+    if let Err(reason) = wait_while_active(&[feeder_pid, pid], has_replied) {
+        // It must not write to the volume if it wakes up later. systemd starts a new one.
+        send_signal(feeder_pid, Signal::KILL);
+        wait_for_exit(feeder_pid);
+        return Err(format!("the feeder does not answer: {reason}").into());
+    }
+
+    match HandoverReply::parse(&String::from_utf8_lossy(&reply)) {
+        HandoverReply::Released(version) => Ok(version),
+        HandoverReply::Refused(reason) => Err(reason.into()),
+    }
+}
+
 /// Returns the metadata version of the released process. It may be too busy with its chunkservers
 /// to answer the first query.
 fn query_served_version(settings: &HaSettings, pid: u32) -> io::Result<u64> {
     let started = Instant::now();
+    let may_answer_later = |error: &io::Error| {
+        error.kind() != io::ErrorKind::ConnectionRefused
+            && is_running(pid)
+            && started.elapsed() < HANDOVER_TIMEOUT
+    };
+
     loop {
         match master_link::query_master_info(settings) {
-            Err(error)
-                if error.kind() != io::ErrorKind::ConnectionRefused
-                    && is_running(pid)
-                    && started.elapsed() < HANDOVER_TIMEOUT =>
-            {
-                thread::sleep(POLL_INTERVAL);
-            }
+            Err(error) if may_answer_later(&error) => thread::sleep(POLL_INTERVAL),
             result => return result.map(|info| info.metadata_version),
         }
     }
@@ -157,12 +165,15 @@ fn list_data_files(settings: &HaSettings) -> Vec<(std::ffi::OsString, Option<u64
 /// Polls `is_done` for as long as one of `pids` is running or waiting for a disk.
 fn wait_while_active(pids: &[u32], mut is_done: impl FnMut() -> bool) -> Result<(), &'static str> {
     let machine = LocalMachine::new("/proc");
+    let is_working = |pid: &u32| matches!(machine.scheduler_state(*pid), Some(('R' | 'D', _)));
+
     let started = Instant::now();
     let mut active_at = started;
     while !is_done() {
-        if pids.iter().any(|pid| matches!(machine.scheduler_state(*pid), Some(('R' | 'D', _)))) {
+        if pids.iter().any(is_working) {
             active_at = Instant::now();
         }
+
         if active_at.elapsed() > IDLE_TIMEOUT {
             return Err("it is frozen or has died");
         }
@@ -181,6 +192,7 @@ fn forward_signals_until_exit(pid: u32, mut signals: Signals) {
     let mut shell = Command::new("sh");
     let relay =
         shell.args(["-c", &format!("read -r _; kill -KILL {pid}")]).stdin(Stdio::piped()).spawn();
+
     crate::subprocess::spawn_detached(move || {
         signals
             .forever()
@@ -190,7 +202,7 @@ fn forward_signals_until_exit(pid: u32, mut signals: Signals) {
 
     // systemd ends this process together with mfsmaster, so the interval delays nothing.
     while is_running(pid) {
-        thread::sleep(Duration::from_secs(1));
+        thread::sleep(EXIT_POLL_INTERVAL);
     }
     if let Ok(mut relay) = relay {
         let _ = relay.kill().and_then(|()| relay.wait());

@@ -26,13 +26,14 @@ const EMPTY_MASTER_BYTES: u64 = 220 * MIB;
 const BYTES_PER_OBJECT: u64 = 150;
 /// The space that must stay free on the system disk after the download.
 const DISK_RESERVE_BYTES: u64 = 256 * MIB;
+const MIN_MEMORY_RESERVE_BYTES: u64 = 128 * MIB;
+const XFRM_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fails if this node is or is becoming the active master, or if the cluster was stopped on
 /// purpose.
 pub fn check_is_standby(settings: &HaSettings) -> Result<(), ColdReason> {
-    if LocalMachine::new(&settings.proc).has_address(&settings.vip)
-        || machine::unit_has_processes(settings, MASTER_UNIT)
-    {
+    let has_vip = LocalMachine::new(&settings.proc).has_address(&settings.vip);
+    if has_vip || machine::unit_has_processes(settings, MASTER_UNIT) {
         return Err(ColdReason::new(NotStandby, "this node is the active master"));
     }
     check_no_master_listens(settings)
@@ -60,9 +61,8 @@ pub fn check_supported(settings: &HaSettings, master: &MasterInfo) -> Result<(),
 
     // In the other modes a change may reach the standby before the volume, or a background writer
     // stays in the staging directory.
-    if config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE").as_deref()
-        != Some("2")
-    {
+    let save_mode = config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE");
+    if save_mode.as_deref() != Some("2") {
         return unsupported("CHANGELOG_SAVE_MODE is not 2".to_owned());
     }
 
@@ -77,10 +77,9 @@ pub fn check_supported(settings: &HaSettings, master: &MasterInfo) -> Result<(),
 
     // A promoted mfsmaster 3.0 has no grace period for its chunkservers, so its clients must be
     // held back.
-    if let Err(output) = subprocess::run_with_timeout(
-        Duration::from_secs(10),
-        Command::new("ip").args(["xfrm", "policy", "count"]),
-    ) {
+    let mut probe = Command::new("ip");
+    probe.args(["xfrm", "policy", "count"]);
+    if let Err(output) = subprocess::run_with_timeout(XFRM_PROBE_TIMEOUT, &mut probe) {
         return unsupported(format!(
             "clients cannot be held back during a promotion: ip xfrm policy: {output}"
         ));
@@ -98,13 +97,14 @@ pub fn check_no_newer_emergency_metadata(
     let (_, _, home) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)
         .map_err(ColdReason::failed)?;
     let directories = settings.emergency_directories.iter().cloned().chain(home.map(PathBuf::from));
-    for file in
-        directories.map(|directory| directory.join(EMERGENCY_FILE)).filter(|file| file.is_file())
-    {
+    let candidates = directories.map(|directory| directory.join(EMERGENCY_FILE));
+
+    for file in candidates.filter(|file| file.is_file()) {
         let found = fs::File::open(&file).and_then(MetadataSummary::read);
-        if !found.is_ok_and(|found| {
+        let would_be_ignored = found.is_ok_and(|found| {
             found.file_system_id() != saved.file_system_id() || found.version() <= saved.version()
-        }) {
+        });
+        if !would_be_ignored {
             let reason =
                 format!("mfsmaster would load {}: move it to another directory", file.display());
             return Err(ColdReason::new(Unsupported, reason));
@@ -131,21 +131,16 @@ pub fn check_memory_for(settings: &HaSettings, master: &MasterInfo) -> Result<()
 pub fn check_memory(settings: &HaSettings, bytes: u64) -> Result<(), ColdReason> {
     let text = fs::read_to_string(settings.proc.join("meminfo")).unwrap_or_default();
     let bytes_of = |key: &str| {
-        Some(
-            text.lines()
-                .find_map(|line| line.strip_prefix(key))?
-                .split_whitespace()
-                .next()?
-                .parse::<u64>()
-                .ok()?
-                << 10,
-        )
+        let value = text.lines().find_map(|line| line.strip_prefix(key))?;
+        let kib: u64 = value.split_whitespace().next()?.parse().ok()?;
+        Some(kib << 10)
     };
-
     let (Some(total), Some(available)) = (bytes_of("MemTotal:"), bytes_of("MemAvailable:")) else {
         return Err(ColdReason::new(LacksResources, "the available memory is unknown"));
     };
-    let needed = bytes + (total / 20).max(128 * MIB);
+
+    let reserve = (total / 20).max(MIN_MEMORY_RESERVE_BYTES);
+    let needed = bytes + reserve;
     if available < needed {
         return Err(ColdReason::new(
             LacksResources,
@@ -197,15 +192,10 @@ impl InputFingerprint {
             beside_config("TOPOLOGY_FILENAME", "mfstopology.cfg"),
         ];
 
-        Self(
-            paths
-                .iter()
-                .map(|path| {
-                    fs::metadata(path)
-                        .ok()
-                        .map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()))
-                })
-                .collect(),
-        )
+        let identify = |path: &PathBuf| {
+            let meta = fs::metadata(path).ok()?;
+            Some((meta.ino(), meta.ctime(), meta.ctime_nsec()))
+        };
+        Self(paths.iter().map(identify).collect())
     }
 }

@@ -67,13 +67,15 @@ impl StatusReporter {
     /// Sets the state. The file is written if that is a change, or if it is due.
     pub fn report(&mut self, state: WarmStandbyState, reason: &str) {
         let now = uptime_ms() / 1000;
-        let has_changed = (self.status.state, self.status.reason.as_str()) != (state, reason);
+        let has_changed = self.status.state != state || self.status.reason != reason;
         if has_changed {
             log_message(&format!("warm standby: {}: {reason}", state.as_str()));
             self.status.state = state;
             self.status.reason = reason.to_owned();
         }
-        if has_changed || now >= self.status.updated_at + REFRESH_INTERVAL_SECONDS {
+
+        let is_refresh_due = now >= self.status.updated_at + REFRESH_INTERVAL_SECONDS;
+        if has_changed || is_refresh_due {
             self.status.updated_at = now;
             // A status that cannot be written expires, and then counts as cold.
             let _ = files::write_atomically(&self.path, &self.status.to_string());
