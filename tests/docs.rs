@@ -31,7 +31,8 @@ fn read_all_pages() -> Vec<ParsedPage> {
     let mut paths: Vec<PathBuf> = directories.into_iter().flatten().collect();
     paths.retain(|p| p.extension().is_some_and(|e| e == "md"));
     paths.extend(
-        ["README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(PathBuf::from),
+        ["README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
+            .map(PathBuf::from),
     );
     paths.sort();
     paths.iter().map(|path| ParsedPage::read(path)).collect()
@@ -481,6 +482,7 @@ fn is_manual_topic(query: &str) -> bool {
 #[test]
 fn pages_and_topics_named_in_the_source_exist() {
     let name = regex::Regex::new(r#"docs/([a-z0-9/-]+)\.md|`mfsctl docs ([^`A-Z\\"{]+)"#).unwrap();
+    let comment_line_break = regex::Regex::new(r"\n *//[/!]? ").unwrap();
     let mut problems = Vec::new();
     let mut files = Vec::new();
     for root in ["src", "crates", "playbooks", "scripts", "bench", "inventory", "monitoring"] {
@@ -490,6 +492,9 @@ fn pages_and_topics_named_in_the_source_exist() {
     files.push(PathBuf::from("Makefile"));
     for file in files {
         let Ok(text) = fs::read_to_string(&file) else { continue };
+        let text = shown::join_continued_lines(&text);
+        let text = comment_line_break.replace_all(&text, " ");
+
         let is_there = |n: &regex::Captures| match n.get(2) {
             Some(words) => is_manual_topic(words.as_str()),
             None => Path::new("docs").join(&n[1]).with_extension("md").exists(),
