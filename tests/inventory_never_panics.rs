@@ -66,7 +66,8 @@ proptest! {
     fn valid_inventories_with_moved_lines_never_panic(which in 0..3usize, moves in proptest::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), 0..4u8, 0..5usize), 1..8)) {
         let mut lines: Vec<String> = VALID_INVENTORIES[which].lines().map(str::to_owned).collect();
         for (a, b, how, indent) in moves {
-            let (a, b) = (a.index(lines.len()), b.index(lines.len()));
+            let a = a.index(lines.len());
+            let b = b.index(lines.len());
             match how {
                 0 => lines.swap(a, b),
                 1 => { let copy = lines[a].clone(); lines.insert(b, copy); }

@@ -2,9 +2,11 @@
 //! missing chunks, and repair files. The entry points are [`run_file`] and [`run_dir`].
 
 mod check;
+mod chunk_loop;
 mod disk_errors;
 mod repair;
 mod repair_plan;
+mod repair_preflight;
 mod repair_targets;
 mod replicas;
 

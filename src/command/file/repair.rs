@@ -7,12 +7,15 @@ use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use moosefs::protocol::MasterReport;
 use moosefs::protocol::files::{ChunkCopies, FileSystemSession, RepairCounts};
 use serde_json::json;
 
+use super::chunk_loop::wait_for_full_chunk_loop;
 use super::disk_errors::dismiss_errors_of_sound_disks;
 use super::repair_plan::RepairPlan;
+use super::repair_preflight::{
+    RepairProgress, check_chunkservers_available, check_disks_available,
+};
 use super::repair_targets::{
     DamagedFile, RepairTarget, find_all_damaged_files, find_named_files, find_unreadable_chunks,
 };
@@ -21,25 +24,9 @@ use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::health::repair::{
-    describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers,
-};
-use crate::inventory::model::{Cluster, NodeRole};
 use crate::report;
-use crate::workflow::daemons;
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
-
-/// Maximum wait for two of the master's loops over all chunks, unless they are known to take
-/// longer.
-const CHUNK_LOOP_TIMEOUT: Duration = Duration::from_secs(3600);
-
-/// Whether a repair has given up any chunk yet.
-#[derive(Clone, Copy)]
-enum RepairProgress {
-    NotStarted,
-    Partial,
-}
 
 /// Maximum wait until a restarted chunkserver offers its recovered replicas.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -120,26 +107,7 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         })?;
     let targets = if args.all { find_all_damaged_files(&mut operation)? } else { named };
 
-    let mut damaged =
-        files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-            find_unreadable_chunks(files, &targets)
-        })?;
-    if !damaged.is_empty() {
-        check_disks_available(
-            &mut operation,
-            &unknown_servers,
-            &args.without,
-            RepairProgress::NotStarted,
-        )?;
-    }
-    if !args.dry_run
-        && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::has_only_outdated_copies)
-    {
-        wait_for_full_chunk_loop(&mut operation)?;
-        damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-            find_unreadable_chunks(files, &targets)
-        })?;
-    }
+    let damaged = find_lasting_damage(&mut operation, args, &targets, &unknown_servers)?;
     if damaged.is_empty() {
         report::print_message("nothing is missing: every chunk has a readable replica");
         if context.is_json() {
@@ -156,19 +124,9 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     if operation.interrupt.is_requested() {
         return Err(Error::interrupted_before_change());
     }
+
     let plan = RepairPlan::new(unreadable(), &replicas, args.zeros);
-    for (target, chunks) in &damaged {
-        report::print_message(&format!("{}:", path::display_path(&target.path)));
-        chunks
-            .iter()
-            .for_each(|chunk| report::print_message(&format!("  {}", plan.describe(chunk))));
-    }
-    if unreadable().any(|chunk| plan.becomes_zeros(chunk.chunk)) {
-        report::print_message(
-            "run `mfsctl snapshot create PATH` before the repair, so that you can recover the data \
-             if a lost replica returns",
-        );
-    }
+    print_plan(&plan, &damaged);
     plan.ensure_no_replica_is_discarded()?;
     if args.dry_run {
         if context.is_json() {
@@ -184,6 +142,7 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         operation.lock_and_observe("file repair", false, &BTreeSet::new())?;
     }
     files::confirm_file_change(&mut operation, args.yes, &describe_consequences(&plan, &damaged))?;
+
     let targets: Vec<RepairTarget> = damaged.iter().map(|(target, _)| target.clone()).collect();
     let result = save_and_recover(&mut operation, &plan, &targets, &unknown_servers, &args.without)
         .and_then(|()| {
@@ -199,6 +158,53 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         .map(|(_, chunks)| chunks.iter().filter(|chunk| plan.is_recovered(chunk)).count());
     print_repair_results(context, &cluster.name, repaired_files.iter().zip(recovered));
     Ok(())
+}
+
+/// Returns the files with unreadable chunks. Except in a dry run, it first lets the master repair
+/// what it can.
+fn find_lasting_damage(
+    operation: &mut Operation,
+    args: &FileRepairArgs,
+    targets: &[RepairTarget],
+    unknown_servers: &[(Ipv4Addr, u16)],
+) -> Result<Vec<DamagedFile>> {
+    let find_damage = |operation: &mut Operation| {
+        files::with_operation_session(operation, RequiredAccess::Read, |files| {
+            find_unreadable_chunks(files, targets)
+        })
+    };
+
+    let damaged = find_damage(operation)?;
+    if damaged.is_empty() {
+        return Ok(damaged);
+    }
+    check_disks_available(operation, unknown_servers, &args.without, RepairProgress::NotStarted)?;
+
+    let mut chunks = damaged.iter().flat_map(|(_, chunks)| chunks);
+    if args.dry_run || !chunks.any(ChunkCopies::has_only_outdated_copies) {
+        return Ok(damaged);
+    }
+
+    wait_for_full_chunk_loop(operation)?;
+    find_damage(operation)
+}
+
+/// Prints what will happen to each unreadable chunk.
+fn print_plan(plan: &RepairPlan, damaged: &[DamagedFile]) {
+    for (target, chunks) in damaged {
+        report::print_message(&format!("{}:", path::display_path(&target.path)));
+        chunks
+            .iter()
+            .for_each(|chunk| report::print_message(&format!("  {}", plan.describe(chunk))));
+    }
+
+    let mut unreadable = damaged.iter().flat_map(|(_, chunks)| chunks);
+    if unreadable.any(|chunk| plan.becomes_zeros(chunk.chunk)) {
+        report::print_message(
+            "run `mfsctl snapshot create PATH` before the repair, so that you can recover the data \
+             if a lost replica returns",
+        );
+    }
 }
 
 /// Returns what the operator has to confirm.
@@ -372,142 +378,6 @@ fn repair_until_readable(
     }
 }
 
-/// Waits until the master has completed one full loop over all its chunks.
-///
-/// After interrupted writes the master expects other chunk versions than the chunkservers have, and
-/// it repairs that by itself during the loop.
-fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
-    report::print_message(
-        "some chunks exist only in an older version, which the master may repair itself: waiting \
-         until it has checked all chunks once",
-    );
-
-    let (first, timeout) = query_last_chunk_loop(operation)?;
-    let mut end_times = vec![first];
-    let started_at = Instant::now();
-
-    // The first loop to end may have begun before the wait, so two have to end.
-    while end_times.len() < 3 {
-        if operation.interrupt.is_requested() {
-            return Err(Error::interrupted_before_change());
-        }
-        if started_at.elapsed() > timeout {
-            let message = format!(
-                "the master did not finish its check of all chunks within {} minutes",
-                timeout.as_secs() / 60
-            );
-            return Err(Error::new(ErrorKind::Refused, message).nothing_changed().hint(
-                "`mfsctl status -v` shows the master's chunk operations; run this again later",
-            ));
-        }
-
-        thread::sleep(Duration::from_secs(2));
-        let (end, _) = query_last_chunk_loop(operation)?;
-        if end_times.last() != Some(&end) {
-            end_times.push(end);
-        }
-
-        let note = format!("{} s", started_at.elapsed().as_secs());
-        files::show_file_progress(
-            &operation.monitor,
-            "waiting for the master's check of all chunks",
-            (end_times.len() - 1) as f64 / 2.0,
-            note,
-        );
-    }
-    Ok(())
-}
-
-/// Returns the time at which the master's last chunk loop ended, and the timeout for two more
-/// loops.
-fn query_last_chunk_loop(operation: &mut Operation) -> Result<(Option<u32>, Duration)> {
-    files::with_operation_session(operation, RequiredAccess::Read, |files| {
-        let master_report = files.query_master_report()?;
-        Ok((
-            master_report.optional_stats.chunk_loop.and_then(|l| l.ended),
-            chunk_loop_timeout(&master_report),
-        ))
-    })
-}
-
-/// Returns how long to wait for two chunk loops: three times the duration of one, and at least
-/// [`CHUNK_LOOP_TIMEOUT`].
-fn chunk_loop_timeout(master_report: &MasterReport) -> Duration {
-    CHUNK_LOOP_TIMEOUT.max(3 * master_report.chunk_loop_duration())
-}
-
-/// Refuses if a chunkserver that is not listed in `dead` is unavailable, for example offline or in
-/// maintenance. Returns the addresses of the chunkservers that the master knows but the inventory
-/// does not.
-fn check_chunkservers_available(
-    cluster: &Cluster,
-    files: &mut FileSystemSession,
-    dead: &[String],
-    progress: RepairProgress,
-) -> Result<Vec<(Ipv4Addr, u16)>> {
-    let master_report = files.query_master_report()?;
-    refuse_if_chunks_may_return(
-        &reasons_chunks_may_return(cluster, &master_report, dead),
-        progress,
-    )?;
-    Ok(unlisted_chunkservers(cluster, &master_report))
-}
-
-/// Queries the disks of every chunkserver, including `unknown_servers`, and refuses if a disk that
-/// is not listed in `dead` may hold chunks that the master cannot see.
-fn check_disks_available(
-    operation: &mut Operation,
-    unknown_servers: &[(Ipv4Addr, u16)],
-    dead: &[String],
-    progress: RepairProgress,
-) -> Result<()> {
-    let mut servers = operation.cluster.names_with_role(NodeRole::Chunkserver);
-    servers.retain(|name| !dead.contains(name));
-    let mut disk_reports = operation.fleet.query_hosts(&servers, daemons::query_chunkserver_disks);
-    for (address, port) in unknown_servers {
-        disk_reports.insert(
-            address.to_string(),
-            daemons::query_unlisted_chunkserver_disks(
-                &mut operation.fleet,
-                operation.cluster,
-                *address,
-                *port,
-            ),
-        );
-    }
-
-    refuse_if_chunks_may_return(
-        &describe_unavailable_disks(operation.cluster, &disk_reports, dead),
-        progress,
-    )
-}
-
-/// Turns the `reasons` why chunks may be missing only temporarily into a refusal. Succeeds if there
-/// are none.
-fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> Result<()> {
-    if reasons.is_empty() {
-        return Ok(());
-    }
-    let reason = format!("chunks may be missing only temporarily:\n  {}", reasons.join("\n  "));
-    let error = match progress {
-        RepairProgress::NotStarted => Error::refused(reason),
-        RepairProgress::Partial => Error::new(
-            ErrorKind::Refused,
-            format!("stopped before the repair was complete: {reason}"),
-        ),
-    };
-
-    Err(error
-        .hint(
-            "bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl \
-             maintenance off NODE`)",
-        )
-        .hint(
-            "if a chunkserver or disk has failed permanently, add --without NODE, or --without \
-             NODE:DISK",
-        ))
-}
-
 /// Prints, for each file, the master's counts and how many chunks were recovered before.
 fn print_repair_results<'a>(
     context: &CommandContext,
@@ -534,19 +404,5 @@ fn print_repair_results<'a>(
                  file"
             ));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chunk_loop_timeout_grows_with_the_number_of_chunks() {
-        let mut master_report = crate::health::testing::healthy_master_report();
-        assert_eq!(chunk_loop_timeout(&master_report), CHUNK_LOOP_TIMEOUT);
-        master_report.optional_stats.chunk_loop = None;
-        master_report.chunks.all.stable = 600_000_000;
-        assert_eq!(chunk_loop_timeout(&master_report), Duration::from_secs(18_000));
     }
 }
