@@ -11,11 +11,13 @@ use std::process::Command;
 use std::{env, fs, io};
 
 /// The files and directories from which the node program is built.
-const NODE_PROGRAM_SOURCES: [&str; 17] = [
+const NODE_PROGRAM_SOURCES: [&str; 19] = [
     "crates/agent-status/src",
     "crates/agent-status/Cargo.toml",
     "crates/backup/src",
     "crates/backup/Cargo.toml",
+    "crates/drbd-state/src",
+    "crates/drbd-state/Cargo.toml",
     "crates/group-commit",
     "crates/jobs/src",
     "crates/jobs/Cargo.toml",

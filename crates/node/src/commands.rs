@@ -1,5 +1,5 @@
 //! The `mfs-ha` commands that operators, mfsctl and keepalived run on a master. The entry point is
-//! [`dispatch_master_command`].
+//! [`run_master_command`].
 //!
 //! The failover core decides on holds, switchovers and planned stops. The other commands that
 //! change something write the files that the HA agent reads, and then wake the agent. Both kinds
@@ -22,6 +22,7 @@ mod wait;
 use std::io::Write;
 use std::process::ExitCode;
 
+use crate::command_line::MasterCommand;
 use crate::files::to_single_line;
 use crate::ha_agent::{OperatorRequest, submit_operator_request};
 use crate::monitors::readiness;
@@ -29,8 +30,6 @@ use crate::settings::HaSettings;
 use crate::start::trial;
 use crate::state_files::prepare_run_directory;
 use crate::{files, log_failure, print_with_status, volume_view};
-
-pub const USAGE: &str = include_str!("commands/usage.txt");
 
 /// The reason why a command was refused or failed, and its exit status.
 struct CommandRefusal(String, u8);
@@ -123,10 +122,12 @@ fn check_state_directories(settings: &HaSettings) -> CommandResult {
         .map_or(Ok(()), |dir| refuse_command(format!("prepare: {} cannot be made", dir.display())))
 }
 
-/// Runs the command that `argv` names and returns its exit code, or `None` if the command does not
-/// belong to this module.
-pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option<ExitCode> {
-    let (name, arguments) = argv.split_first()?;
+/// Runs `command` with the arguments that follow its name.
+pub fn run_master_command(
+    settings: &HaSettings,
+    command: MasterCommand,
+    arguments: &[String],
+) -> ExitCode {
     let arguments = CommandArguments(arguments);
     let print_output = |text: String| {
         print_text(&text);
@@ -135,55 +136,58 @@ pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option
 
     // mfsctl runs these with its own program, also next to an installed release whose files must
     // stay as they are.
-    if !matches!(name.as_str(), "image-space" | "save-image" | "saved-image") {
+    if !matches!(
+        command,
+        MasterCommand::ImageSpace | MasterCommand::SaveImage | MasterCommand::SavedImage
+    ) {
         prepare_run_directory(settings);
     }
 
-    let result = match name.as_str() {
-        "prepare" => check_state_directories(settings),
-        "explain" => print_output(explain::render_explanation(settings)),
-        "status" => print_output(report::render_status(settings)),
-        "report" => print_output(report::render_report(settings)),
-        "votes" => print_output(report::render_votes(settings)),
-        "timeline" => print_output(switchover::render_timeline(settings)),
-        "hold" => pause::run_hold(settings, arguments),
-        "unhold" => pause::run_unhold(settings),
-        "stand" => pause::run_stand(settings),
-        "yield" => switchover::run_yield(settings, arguments),
-        "let-go" => switchover::run_let_go(settings),
-        "unyield" => switchover::run_unyield(settings),
-        "stay-down" => down::run_stay_down(settings, arguments),
-        "come-back" => down::run_come_back(settings),
-        "notify" => keepalived::run_notify(settings, arguments.get_or(0, "(none)")),
-        "before-keepalived" => keepalived::run_before_keepalived(settings),
-        "reload-keepalived" => keepalived::run_reload_keepalived(settings),
-        "drbd-event" => drbd_event::run_drbd_event(settings, arguments.get_or(0, "(none)")),
-        "side" => side::run_side(settings),
-        "save-side" => saved::run_save_side(settings).and_then(print_output),
-        "saved-side" => saved::run_saved_side(settings).and_then(print_output),
-        "salvage-volume" => {
+    let result = match command {
+        MasterCommand::Prepare => check_state_directories(settings),
+        MasterCommand::Explain => print_output(explain::render_explanation(settings)),
+        MasterCommand::Status => print_output(report::render_status(settings)),
+        MasterCommand::Report => print_output(report::render_report(settings)),
+        MasterCommand::Votes => print_output(report::render_votes(settings)),
+        MasterCommand::Timeline => print_output(switchover::render_timeline(settings)),
+        MasterCommand::Hold => pause::run_hold(settings, arguments),
+        MasterCommand::Unhold => pause::run_unhold(settings),
+        MasterCommand::Stand => pause::run_stand(settings),
+        MasterCommand::Yield => switchover::run_yield(settings, arguments),
+        MasterCommand::LetGo => switchover::run_let_go(settings),
+        MasterCommand::Unyield => switchover::run_unyield(settings),
+        MasterCommand::StayDown => down::run_stay_down(settings, arguments),
+        MasterCommand::ComeBack => down::run_come_back(settings),
+        MasterCommand::Notify => keepalived::run_notify(settings, arguments.get_or(0, "(none)")),
+        MasterCommand::BeforeKeepalived => keepalived::run_before_keepalived(settings),
+        MasterCommand::ReloadKeepalived => keepalived::run_reload_keepalived(settings),
+        MasterCommand::DrbdEvent => {
+            drbd_event::run_drbd_event(settings, arguments.get_or(0, "(none)"))
+        }
+        MasterCommand::Side => side::run_side(settings),
+        MasterCommand::SaveSide => saved::run_save_side(settings).and_then(print_output),
+        MasterCommand::SavedSide => saved::run_saved_side(settings).and_then(print_output),
+        MasterCommand::SalvageVolume => {
             salvage::run_salvage_volume(settings, arguments.get_or(0, ""), arguments.number_at(1))
                 .and_then(print_output)
         }
-        "image-space" => image::run_image_space(settings).and_then(print_output),
-        "save-image" => image::run_save_image(settings).and_then(print_output),
-        "saved-image" => image::run_saved_image(settings).and_then(print_output),
-        "await" => {
-            return Some(
-                wait::run_await(settings, arguments)
-                    .unwrap_or_else(|CommandRefusal(reason, status)| log_failure(&reason, status)),
-            );
+        MasterCommand::ImageSpace => image::run_image_space(settings).and_then(print_output),
+        MasterCommand::SaveImage => image::run_save_image(settings).and_then(print_output),
+        MasterCommand::SavedImage => image::run_saved_image(settings).and_then(print_output),
+        MasterCommand::Await => match wait::run_await(settings, arguments) {
+            Ok(exit_code) => return exit_code,
+            Err(refusal) => Err(refusal),
+        },
+        MasterCommand::Prove => return print_with_status(readiness::run_prove(settings)),
+        MasterCommand::Trial if arguments.get_or(0, "") == "group-commit" => {
+            return print_with_status(trial::run_group_commit_trial_command(settings));
         }
-        "prove" => return Some(print_with_status(readiness::run_prove(settings))),
-        "trial" if arguments.get_or(0, "") == "group-commit" => {
-            return Some(print_with_status(trial::run_group_commit_trial_command(settings)));
-        }
-        "trial" => return Some(print_with_status(trial::run_trial_command(settings))),
-        "view" => return Some(volume_view::run_view(settings, std::env::args_os().skip(2))),
-        _ => return None,
+        MasterCommand::Trial => return print_with_status(trial::run_trial_command(settings)),
+        MasterCommand::View => return volume_view::run_view(settings, std::env::args_os().skip(2)),
     };
-    Some(result.map_or_else(
-        |CommandRefusal(reason, status)| log_failure(&reason, status),
-        |()| ExitCode::SUCCESS,
-    ))
+
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(CommandRefusal(reason, status)) => log_failure(&reason, status),
+    }
 }

@@ -11,8 +11,10 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use failover_core::DrbdRole;
+use drbd_state::{DrbdConnectionState, DrbdDataState};
+use failover_core::{DrbdLinkState, DrbdRole};
 
+use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, drbd};
 use crate::operator_lock::is_operator_at_work;
 use crate::settings::HaSettings;
@@ -116,17 +118,17 @@ impl VolumeVerifier<'_> {
     fn is_idle(&self) -> Result<bool, VerifyError> {
         let state = LocalMachine::new(&self.settings.proc).read_drbd_state(self.settings);
 
-        match [&state.connection, &state.disk, &state.peer_disk].map(String::as_str) {
-            [link @ ("Connected" | "VerifyS" | "VerifyT"), "UpToDate", "UpToDate"]
-                if state.role() == self.role =>
-            {
-                Ok(link == "Connected")
-            }
-            [link, disk, peer_disk] => Err(VerifyError::Postponed(format!(
-                "DRBD is {}, {link}, {disk}/{peer_disk}",
-                state.role
-            ))),
+        let DrbdResourceState { role, connection, disk, peer_disk, .. } = &state;
+        let can_verify = state.link() == DrbdLinkState::Connected
+            && *disk == DrbdDataState::UpToDate
+            && *peer_disk == DrbdDataState::UpToDate
+            && state.role() == self.role;
+        if !can_verify {
+            return Err(VerifyError::Postponed(format!(
+                "DRBD is {role}, {connection}, {disk}/{peer_disk}"
+            )));
         }
+        Ok(*connection == DrbdConnectionState::Connected)
     }
 
     fn read_volume_bytes(&self) -> Result<u64, VerifyError> {

@@ -7,6 +7,7 @@ mod alerts;
 mod arp_probe;
 mod checkpoint_format;
 mod chunks;
+mod command_line;
 mod commands;
 mod connections;
 mod copies;
@@ -52,6 +53,7 @@ use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use command_line::{GeneralCommand, NodeCommand, StartCommand, USAGE};
 use settings::HaSettings;
 
 const CONFIG_PATH: &str = "/etc/mfs-ha.conf";
@@ -127,91 +129,109 @@ const VERSION: &str = match option_env!("MFS_HA_VERSION") {
 
 /// Runs the node program with the arguments of this process. It is in a library so that
 /// `cargo install --git` finds only one program in this repository.
+///
+/// The exit code is 78 for unusable settings, and 64 for an unknown command.
 pub fn main() -> ExitCode {
     let argv: Vec<String> =
         std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
-    match argv.split_first().map(|(first, rest)| (first.as_str(), rest)) {
-        Some(("version", _)) => print_with_status((VERSION.to_owned(), 0)),
-        // mfs-ha.service asks this. Older versions, which do not ping systemd's watchdog, exit
-        // with 64.
-        Some(("pings-watchdog", _)) => ExitCode::SUCCESS,
-        Some(("alert", rest)) => alerts::run_alert_command(rest),
-        Some(("chunks", rest)) => chunks::run_chunks_command(rest),
-        Some(("jobs", rest)) => scheduler::run_jobs_command(rest),
-        Some(("maintenance", rest)) => maintenance::run_maintenance_command(rest),
-        Some(("metadata", rest)) => restore::run_metadata_command(rest),
-        Some(("probe-address", rest)) => arp_probe::run_probe_address(rest),
-        Some(("witness", rest)) => witness_server::run_witness(rest),
-        None | Some(("help" | "-h" | "--help", _)) => {
-            print_with_status((commands::USAGE.to_owned(), 64))
+    let Some((name, args)) = argv.split_first() else {
+        return run_general_command(GeneralCommand::Help, &[]);
+    };
+    let command = NodeCommand::from_name(name);
+    let on_master = |run: &dyn Fn(&HaSettings) -> ExitCode| match prepare_master(command) {
+        Ok(settings) => run(&settings),
+        Err(reason) => log_failure(&format!("mfs-ha: {reason}"), 78),
+    };
+
+    match command {
+        Some(NodeCommand::General(command)) => run_general_command(command, args),
+        Some(NodeCommand::Start(command)) => {
+            on_master(&|settings| run_start_command(settings, command, args))
         }
-        Some((command, _)) => run_ha_command(command, &argv),
+        Some(NodeCommand::Agent(command)) => {
+            on_master(&|settings| ha_agent::run_agent_command(settings, command, args))
+        }
+        Some(NodeCommand::Step(command)) => {
+            on_master(&|settings| steps::run_step_command(settings, command, name, args))
+        }
+        Some(NodeCommand::Master(command)) => {
+            on_master(&|settings| commands::run_master_command(settings, command, args))
+        }
+        None => on_master(&|_| {
+            let _ = write!(std::io::stderr(), "{USAGE}");
+            ExitCode::from(64)
+        }),
     }
 }
 
-/// Reads `/etc/mfs-ha.conf` and runs the `mfs-ha` command `command` on a master. `argv` includes
-/// the command's name. The exit code is 78 for unusable settings, and 64 for an unknown command.
-fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
-    let conf = resolve_config_path(CONFIG_PATH, "MFS_HA_CONF");
-    let text = std::fs::read_to_string(&conf).map_err(|_| format!("cannot read {conf}"));
-    let settings = match text
-        .and_then(|text| HaSettings::parse(&text).map_err(|reason| format!("{conf}: {reason}")))
-    {
-        Ok(settings) => settings,
-        Err(reason) => {
-            log_message(&format!("mfs-ha: {reason}"));
-            return ExitCode::from(78);
-        }
-    };
+/// Runs a command that needs no `/etc/mfs-ha.conf`.
+fn run_general_command(command: GeneralCommand, args: &[String]) -> ExitCode {
+    match command {
+        GeneralCommand::Version => print_with_status((VERSION.to_owned(), 0)),
+        // mfs-ha.service asks this. Older versions, which do not ping systemd's watchdog, exit
+        // with 64.
+        GeneralCommand::PingsWatchdog => ExitCode::SUCCESS,
+        GeneralCommand::Alert => alerts::run_alert_command(args),
+        GeneralCommand::Chunks => chunks::run_chunks_command(args),
+        GeneralCommand::Jobs => scheduler::run_jobs_command(args),
+        GeneralCommand::Maintenance => maintenance::run_maintenance_command(args),
+        GeneralCommand::Metadata => restore::run_metadata_command(args),
+        GeneralCommand::ProbeAddress => arp_probe::run_probe_address(args),
+        GeneralCommand::Witness => witness_server::run_witness(args),
+        GeneralCommand::Help => print_with_status((USAGE.to_owned(), 64)),
+    }
+}
+
+fn ha_config_path() -> String {
+    resolve_config_path(CONFIG_PATH, "MFS_HA_CONF")
+}
+
+/// Reads `/etc/mfs-ha.conf`, sets up alerts and logging for `command`, and creates the state
+/// directories.
+fn prepare_master(command: Option<NodeCommand>) -> Result<HaSettings, String> {
+    let path = ha_config_path();
+    let text = std::fs::read_to_string(&path).map_err(|_| format!("cannot read {path}"))?;
+    let settings = HaSettings::parse(&text).map_err(|reason| format!("{path}: {reason}"))?;
 
     alert::init_inbox_directories(&settings);
-    let started_by_systemd = matches!(
-        command,
-        "worker" | "agent" | "before-master" | "exec-master" | "bring-up" | "warm-standby"
-    );
+    let started_by_systemd = command.is_some_and(NodeCommand::is_started_by_systemd);
     LOG_VIA_LOGGER.store(!started_by_systemd, Ordering::Relaxed);
 
     let _ = std::fs::create_dir_all(&settings.run_dir);
     if !settings.var_dir.is_dir() {
         let _ = files::create_private_directory(&settings.var_dir);
     }
+    Ok(settings)
+}
+
+/// Runs a command that prepares, performs or records a start of mfsmaster.
+fn run_start_command(settings: &HaSettings, command: StartCommand, args: &[String]) -> ExitCode {
     match command {
-        "before-master" => {
-            exit_code_for(start::run_before_master(&settings), "mfsmaster not started")
+        StartCommand::BeforeMaster => {
+            exit_code_for(start::run_before_master(settings), "mfsmaster not started")
         }
-        "exec-master" => match warm::promote_warm_master(&settings) {
+        StartCommand::ExecMaster => match warm::promote_warm_master(settings) {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => exit_code_for(
-                Err(start::exec_master(&settings)),
+                Err(start::exec_master(settings)),
                 &format!("mfs-ha: {}", settings.master_bin),
             ),
             Err(reason) => exit_code_for(Err(reason), "mfsmaster not started"),
         },
-        "warm-standby" => {
-            warm::run_warm_standby(&settings, conf.as_ref());
+        StartCommand::WarmStandby => {
+            warm::run_warm_standby(settings, ha_config_path().as_ref());
             ExitCode::SUCCESS
         }
         // The worker of earlier scripts calls these two until `provision` has restarted it.
-        "note-start" => {
-            start::record_running_master(&settings, argv.get(1).map_or("", String::as_str));
+        StartCommand::NoteStart => {
+            start::record_running_master(settings, args.first().map_or("", String::as_str));
             ExitCode::SUCCESS
         }
-        "refused" => {
+        StartCommand::Refused => {
             let master_output = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
             let (reason, should_retry) =
-                start::refused::record_failed_start(&settings, &master_output);
+                start::refused::record_failed_start(settings, &master_output);
             print_with_status((reason, u8::from(!should_retry)))
         }
-        _ => [
-            ha_agent::run_agent_command,
-            steps::run_step_command,
-            commands::dispatch_master_command,
-        ]
-        .iter()
-        .find_map(|dispatch| dispatch(&settings, argv))
-        .unwrap_or_else(|| {
-            let _ = write!(std::io::stderr(), "{}", commands::USAGE);
-            ExitCode::from(64)
-        }),
     }
 }

@@ -458,7 +458,7 @@ mod tests {
                     .observe(
                         &settings,
                         &DrbdResourceState {
-                            role: role.to_owned(),
+                            role: drbd_state::DrbdResourceRole::from_drbd_name(role),
                             ..DrbdResourceState::default()
                         },
                     )

@@ -136,8 +136,8 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
     emergency::remove_truncated_emergency_file(data);
     let was_full = space::prepare_space_for_start(settings);
     let volume = machine.read_drbd_state(settings);
-    if volume.role != "Primary" {
-        let role = if volume.role.is_empty() { "not configured" } else { &volume.role };
+    if !volume.is_primary() {
+        let role = volume.role.name_or("not configured");
         return Err(format!("this node is {role} in resource {}, not Primary", settings.resource));
     }
     if !data.is_dir() {

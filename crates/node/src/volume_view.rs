@@ -18,6 +18,8 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use drbd_state::{DrbdDataState, DrbdResourceRole};
+
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, find_mount_source};
 use crate::settings::HaSettings;
@@ -74,15 +76,15 @@ pub fn with_data_directory<T>(
     }
 
     let volume = machine.read_drbd_state(settings);
-    if volume.role.is_empty() {
+    if !volume.is_up() {
         return Err(format!("resource {} is not up", settings.resource));
     }
 
     let received_before = volume.may_be_connected().then(|| received_counter(settings));
-    if received_before.is_some()
-        && (volume.role.as_str(), volume.peer_role.as_str(), volume.disk.as_str())
-            != ("Secondary", "Secondary", "UpToDate")
-    {
+    let is_idle = volume.is_secondary()
+        && volume.peer_role == DrbdResourceRole::Secondary
+        && volume.disk == DrbdDataState::UpToDate;
+    if received_before.is_some() && !is_idle {
         let DrbdResourceState { connection, disk, peer_role, .. } = &volume;
         return Err(format!(
             "it is {connection}, {disk}, and the peer is {peer_role}: it receives the peer's writes"
@@ -111,8 +113,8 @@ pub fn with_data_directory<T>(
             Err(format!("it became {} while it was read", volume_after.connection))
         }
         Some(received_before)
-            if volume_after.role != "Secondary"
-                || volume_after.peer_role != "Secondary"
+            if !volume_after.is_secondary()
+                || volume_after.peer_role != DrbdResourceRole::Secondary
                 || received_counter(settings) != received_before =>
         {
             Err("a side became Primary while it was read".to_owned())

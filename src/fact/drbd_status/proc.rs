@@ -1,9 +1,10 @@
 //! Parses `/proc/drbd` of DRBD 8.4, following the module's `drbd_proc.c` and captures of every
 //! state. The entry point is [`parse_proc_drbd`].
 
+use drbd_state::ProcField;
+
 use super::{
-    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole, DrbdStatus, FactError,
-    ResyncPauseReason, SyncKind, SyncProgress,
+    DrbdDataState, DrbdResource, DrbdStatus, FactError, ResyncPauseReason, SyncKind, SyncProgress,
 };
 
 /// Parses the content of `/proc/drbd`. Lines before the first device are ignored, except for
@@ -41,16 +42,18 @@ fn parse_device_states(minor: u32, text: &str) -> Result<DrbdResource, FactError
         ..DrbdResource::default()
     };
     for token in text.split_whitespace() {
-        if let Some(state) = token.strip_prefix("cs:") {
-            resource.connection = DrbdConnectionState::from_drbd_name(state);
-        } else if let Some(roles) = token.strip_prefix("ro:") {
-            let (own, peer) = roles.split_once('/').ok_or_else(|| error("roles as OWN/PEER"))?;
-            resource.role = DrbdResourceRole::from_drbd_name(own);
-            resource.peer_role = DrbdResourceRole::from_drbd_name(peer);
-        } else if let Some(disks) = token.strip_prefix("ds:") {
-            let (own, peer) = disks.split_once('/').ok_or_else(|| error("disks as OWN/PEER"))?;
-            resource.disk = DrbdDataState::from_drbd_name(own);
-            resource.peer_disk = DrbdDataState::from_drbd_name(peer);
+        if let Some(field) = ProcField::parse(token) {
+            match field {
+                ProcField::Connection(connection) => resource.connection = connection,
+                ProcField::Roles { own, peer } => {
+                    resource.role = own;
+                    resource.peer_role = peer.ok_or_else(|| error("roles as OWN/PEER"))?;
+                }
+                ProcField::Disks { own, peer } => {
+                    resource.disk = own;
+                    resource.peer_disk = peer.ok_or_else(|| error("disks as OWN/PEER"))?;
+                }
+            }
         } else if let ("A" | "B" | "C", Some(letter)) = (token, token.chars().next()) {
             resource.protocol = Some(letter);
         } else if token.starts_with(['r', 's']) {

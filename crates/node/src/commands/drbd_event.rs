@@ -1,7 +1,6 @@
 //! The DRBD handlers that only notify operators. The entry point is [`run_drbd_event`]. DRBD waits
 //! for some of these handlers to end.
 
-use super::report::non_empty_or;
 use super::{CommandResult, usage_error};
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::LocalMachine;
@@ -30,12 +29,10 @@ pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandRes
         _ => return usage_error(format!("drbd-event: unknown handler {handler}")),
     };
 
-    let DrbdResourceState { role, connection, disk, peer_disk, .. } =
-        LocalMachine::new(&settings.proc).read_drbd_state(settings);
-    let message = format!(
-        "{description} ({role}, {connection}, {disk}/{})",
-        non_empty_or(&peer_disk, "DUnknown")
-    );
+    let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
+    let DrbdResourceState { role, connection, disk, .. } = &volume;
+    let message =
+        format!("{description} ({role}, {connection}, {disk}/{})", volume.peer_disk_name());
     log_message(&format!("drbd: {message}"));
 
     let is_split_brain = handler == "split-brain";

@@ -12,7 +12,7 @@ use failover_core::{
     WitnessVerb,
 };
 
-use super::report::{non_empty_or, query_unit_state};
+use super::report::query_unit_state;
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
@@ -182,7 +182,7 @@ fn describe_node_state(
         return format!("{node} does not serve: resource {resource} is not up");
     }
 
-    let DrbdResourceState { role, connection, disk, peer_disk, .. } = volume;
+    let DrbdResourceState { role, connection, disk, .. } = volume;
     let serves = if observation.is_primary()
         && observation.mounted
         && observation.has_vip
@@ -196,7 +196,7 @@ fn describe_node_state(
     format!(
         "{node} {serves}: it is {role} in DRBD, {connection}; its disk is {disk}, that of {peer} \
          {}",
-        non_empty_or(peer_disk, "DUnknown")
+        volume.peer_disk_name()
     )
 }
 

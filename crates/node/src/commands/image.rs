@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use drbd_state::{DrbdDataState, DrbdResourceRole};
 use moosefs::metadata::sha256_hex_of_reader;
 use rustix::fs::{Advice, fadvise};
 
@@ -131,19 +132,19 @@ fn write_verified_image(
 /// Succeeds only if DRBD's state is known, and nothing can write to the volume in that state.
 fn require_idle(settings: &HaSettings, replication: AllowedReplication) -> Result<(), String> {
     let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
-    match volume.role.as_str() {
-        "" => Err(format!("resource {} is not up", settings.resource)),
-        "Secondary"
+    match &volume.role {
+        _ if !volume.is_up() => Err(format!("resource {} is not up", settings.resource)),
+        DrbdResourceRole::Secondary
             if replication == AllowedReplication::MayBeConnected
-                && volume.peer_role == "Secondary"
-                && volume.disk == "UpToDate" =>
+                && volume.peer_role == DrbdResourceRole::Secondary
+                && volume.disk == DrbdDataState::UpToDate =>
         {
             Ok(())
         }
-        "Secondary" if volume.may_be_connected() => {
+        DrbdResourceRole::Secondary if volume.may_be_connected() => {
             Err(format!("it is {}: it may receive the peer's writes", volume.connection))
         }
-        "Secondary" => Ok(()),
+        DrbdResourceRole::Secondary => Ok(()),
         role => Err(format!("it is {role}: demote this node first")),
     }
 }

@@ -90,7 +90,7 @@ pub(super) fn run_before_keepalived(settings: &HaSettings) -> CommandResult {
 /// that it had elected this node: it reports backup, and master some seconds later. So the active
 /// node pauses failover and keeps serving until it is elected again.
 pub(super) fn run_reload_keepalived(settings: &HaSettings) -> CommandResult {
-    if LocalMachine::new(&settings.proc).read_drbd_state(settings).role != "Primary" {
+    if !LocalMachine::new(&settings.proc).read_drbd_state(settings).is_primary() {
         // Both masters reload at the same time, and the first to be elected stays elected. So the
         // standby lets the active node go first.
         sleep(Duration::from_secs(1));

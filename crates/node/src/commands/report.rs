@@ -69,11 +69,11 @@ pub fn render_status(settings: &HaSettings) -> String {
     let mut report = KeyValueReport::default();
     report.add("node", &settings.node);
     report.add("wish", &local_state.requested_role);
-    report.add("role", non_empty_or(&volume.role, "unknown"));
-    report.add("peer_role", non_empty_or(&volume.peer_role, "Unknown"));
-    report.add("connection", non_empty_or(&volume.connection, "unknown"));
-    report.add("disk", non_empty_or(&volume.disk, "unknown"));
-    report.add("peer_disk", non_empty_or(&volume.peer_disk, "DUnknown"));
+    report.add("role", volume.role.name_or("unknown"));
+    report.add("peer_role", volume.peer_role_name());
+    report.add("connection", volume.connection.name_or("unknown"));
+    report.add("disk", volume.disk.name_or("unknown"));
+    report.add("peer_disk", volume.peer_disk_name());
     report.add("mounted", format_yes_no(local_state.mounted));
     report.add(
         "master",

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use moosefs::metadata::{MetadataFileKind, MetadataSummary};
 
 use super::local_state::LocalServiceState;
-use super::report::{KeyValueReport, format_yes_no, non_empty_or};
+use super::report::{KeyValueReport, format_yes_no};
 use super::saved::{self, SPARE_KIB, disk_usage_kib, list_file_names, read_generation_identifiers};
 use super::{CommandResult, print_text, uptime_seconds};
 use crate::machine::LocalMachine;
@@ -32,11 +32,11 @@ pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
     let mut report = KeyValueReport::default();
     report.add("node", &settings.node);
     report.add("time", jiff::Timestamp::now().as_second());
-    report.add("role", non_empty_or(&volume.role, "unknown"));
-    report.add("connection", non_empty_or(&volume.connection, "unknown"));
-    report.add("disk", non_empty_or(&volume.disk, "unknown"));
-    report.add("peer_role", non_empty_or(&volume.peer_role, "Unknown"));
-    report.add("peer_disk", non_empty_or(&volume.peer_disk, "DUnknown"));
+    report.add("role", volume.role.name_or("unknown"));
+    report.add("connection", volume.connection.name_or("unknown"));
+    report.add("disk", volume.disk.name_or("unknown"));
+    report.add("peer_role", volume.peer_role_name());
+    report.add("peer_disk", volume.peer_disk_name());
     report.add("mounted", format_yes_no(local_state.mounted));
     report.add("listening", format_yes_no(local_state.listening));
     report.add("vip", format_yes_no(local_state.has_vip));

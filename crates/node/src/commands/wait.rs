@@ -8,7 +8,6 @@ use std::time::Duration;
 use failover_core::{DrbdRole, Millis};
 
 use super::local_state::{LocalServiceState, is_stopped_on_purpose};
-use super::report::non_empty_or;
 use super::{CommandArguments, CommandRefusal, uptime_seconds, usage_error};
 use crate::machine::drbd::{self, DrbdResourceState};
 use crate::machine::{LocalMachine, liveness, uptime_ms};
@@ -82,10 +81,9 @@ pub(super) fn run_await(
                 return Ok(print_with_status((reason, 3)));
             }
             if timed_out {
-                let role = non_empty_or(&volume.role, "no role");
-                let connection = non_empty_or(&volume.connection, "not connected");
-                let disks =
-                    format!("{}/{}", volume.disk, non_empty_or(&volume.peer_disk, "DUnknown"));
+                let role = volume.role.name_or("no role");
+                let connection = volume.connection.name_or("not connected");
+                let disks = format!("{}/{}", volume.disk, volume.peer_disk_name());
                 return Ok(print_with_status((
                     format!(
                         "not {name}: requested role {}, {role}, {connection}, {disks}",

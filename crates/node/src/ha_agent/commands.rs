@@ -9,12 +9,14 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Duration;
 
+use drbd_state::DrbdDataState;
 use failover_core::{DrbdRole, RequestedRole};
 
 use super::control_socket::{
     self, ControlRequest, ControlRequestError, ControlResponse, RollbackRequest,
 };
 use super::{AgentMode, HaAgent, OperatorRequest, startup};
+use crate::command_line::AgentCommand;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
 use crate::settings::HaSettings;
@@ -29,70 +31,79 @@ const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
 /// waiting for a switchover.
 const OPERATOR_SILENCE_TIMEOUT_SECS: u32 = 3;
 
-/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of
-/// this module's commands.
-pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
+/// Runs `command` with the arguments that follow its name.
+pub fn run_agent_command(
+    settings: &HaSettings,
+    command: AgentCommand,
+    args: &[String],
+) -> ExitCode {
     let arg = |index: usize| args.get(index).map_or("", String::as_str);
     let submit = |request| submit_request(settings, request);
-    Some(match (arg(0), arg(1)) {
-        ("worker", _) => startup::run_daemon(settings),
-        ("agent", _) => lease_guard::run_lease_guard(settings),
-        ("fence", _) => submit(ControlRequest::Fence).0.into(),
+
+    match command {
+        AgentCommand::Worker => startup::run_daemon(settings),
+        AgentCommand::Agent => lease_guard::run_lease_guard(settings),
+        AgentCommand::Fence => submit(ControlRequest::Fence).0.into(),
         // mfsmaster's writes wait for this command, and a witness that is down takes seconds. So
         // the agent releases the votes, and nothing waits for it here.
-        ("unfence", _) => {
+        AgentCommand::Unfence => {
             wake_agent(settings);
             ExitCode::SUCCESS
         }
-        ("seize", "THE-PEER-IS-DEAD") => print_response(submit(if arg(2) == "WITHOUT-WITNESSES" {
-            ControlRequest::ForceWithoutWitnesses
-        } else {
-            ControlRequest::SeizeVotes
-        })),
-        ("seize", _) => {
-            log_failure("seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data", 64)
-        }
-        ("force-primary", "I-ACCEPT-THE-LOSS") => {
+        AgentCommand::Seize => match (arg(0), arg(1)) {
+            ("THE-PEER-IS-DEAD", "WITHOUT-WITNESSES") => {
+                print_response(submit(ControlRequest::ForceWithoutWitnesses))
+            }
+            ("THE-PEER-IS-DEAD", _) => print_response(submit(ControlRequest::SeizeVotes)),
+            _ => log_failure(
+                "seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data",
+                64,
+            ),
+        },
+        AgentCommand::ForcePrimary if arg(0) == "I-ACCEPT-THE-LOSS" => {
             crate::exit_code_for(force_drbd_primary(settings), "force-primary")
         }
-        ("force-primary", _) => log_failure(
+        AgentCommand::ForcePrimary => log_failure(
             "force-primary: add I-ACCEPT-THE-LOSS: changes that only the peer has are lost",
             64,
         ),
-        ("rollback", choice @ ("discard" | "keep")) if arg(2) == "I-ACCEPT-THE-LOSS" => {
-            print_response(submit(ControlRequest::Rollback(if choice == "keep" {
-                RollbackRequest::Keep
-            } else {
-                RollbackRequest::Discard
-            })))
-        }
-        ("rollback", _) => log_failure(
-            "rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can lose \
-             changes",
-            64,
-        ),
-        ("before-drbd", _) => {
+        AgentCommand::Rollback => match (arg(0), arg(1)) {
+            ("discard", "I-ACCEPT-THE-LOSS") => {
+                print_response(submit(ControlRequest::Rollback(RollbackRequest::Discard)))
+            }
+            ("keep", "I-ACCEPT-THE-LOSS") => {
+                print_response(submit(ControlRequest::Rollback(RollbackRequest::Keep)))
+            }
+            _ => log_failure(
+                "rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can \
+                 lose changes",
+                64,
+            ),
+        },
+        AgentCommand::BeforeDrbd => {
             crate::exit_code_for(check_before_drbd_starts(settings), "before-drbd")
         }
-        ("before-attach", _) => {
+        AgentCommand::BeforeAttach => {
             crate::exit_code_for(check_before_disk_is_attached(settings), "before-attach")
         }
-        ("bring-up", _) => crate::exit_code_for(run_bring_up(settings), "bring-up"),
-        ("release", _) => print_response(submit(ControlRequest::ReleaseVotes)),
-        ("clear-fault", "restored") => print_response(submit(ControlRequest::MetadataRestored)),
-        ("clear-fault", _) => print_response(submit(ControlRequest::ClearFault)),
-        ("decline", reason) => print_response(submit(ControlRequest::DeclineElection(
-            if reason.is_empty() { "by hand" } else { reason }.to_owned(),
-        ))),
-        ("check", _) => match submit(ControlRequest::CheckHealth) {
+        AgentCommand::BringUp => crate::exit_code_for(run_bring_up(settings), "bring-up"),
+        AgentCommand::Release => print_response(submit(ControlRequest::ReleaseVotes)),
+        AgentCommand::ClearFault if arg(0) == "restored" => {
+            print_response(submit(ControlRequest::MetadataRestored))
+        }
+        AgentCommand::ClearFault => print_response(submit(ControlRequest::ClearFault)),
+        AgentCommand::Decline => {
+            let reason = if arg(0).is_empty() { "by hand" } else { arg(0) };
+            print_response(submit(ControlRequest::DeclineElection(reason.to_owned())))
+        }
+        AgentCommand::Check => match submit(ControlRequest::CheckHealth) {
             (0, _) => ExitCode::SUCCESS,
             (status, reason) => print_with_status((format!("not healthy: {reason}"), status)),
         },
-        ("reconcile", _) => print_response(submit(ControlRequest::Reconcile)),
-        ("stop-all", _) => run_stop_all(settings),
-        ("master-exited", _) => run_master_exited(settings),
-        _ => return None,
-    })
+        AgentCommand::Reconcile => print_response(submit(ControlRequest::Reconcile)),
+        AgentCommand::StopAll => run_stop_all(settings),
+        AgentCommand::MasterExited => run_master_exited(settings),
+    }
 }
 
 /// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings
@@ -248,35 +259,44 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
     StateFiles::new(settings).require_disk_not_rolled_back()?;
     let mut machine = LocalMachine::new(&settings.proc);
     let drbd_state = machine.read_drbd_state(settings);
-    let refusal = match (drbd_state.role.as_str(), drbd_state.disk.as_str()) {
-        ("", _) => format!("resource {} is not up", settings.resource),
-        ("Primary", _) => return Ok(()),
-        _ if machine.observe(settings, &drbd_state).is_connected() => {
-            "refused: the peer is connected".to_owned()
-        }
-        _ if drbd_state.may_be_connected() => {
-            format!("refused: the peer may be connected ({})", drbd_state.connection)
-        }
-        _ if StateFiles::new(settings).held_votes().is_none() => {
-            "refused: this node does not hold the votes (seize)".to_owned()
-        }
-        (_, disk @ ("Diskless" | "Failed" | "Detaching" | "Attaching")) => {
-            format!("refused: the disk is {disk}")
-        }
-        (_, disk) => {
-            log_message(&format!("force-primary: by hand, with the disk {disk}"));
-            subprocess::run_with_timeout(
-                Duration::from_secs(40),
-                Command::new("drbdadm").args(["primary", "--force", &settings.resource]),
-            )?;
-            if machine.read_drbd_state(settings).role == "Primary" {
-                submit_request(settings, ControlRequest::AcceptDataLoss);
-                return Ok(());
-            }
-            "still not Primary".to_owned()
-        }
-    };
-    Err(refusal)
+    if !drbd_state.is_up() {
+        return Err(format!("resource {} is not up", settings.resource));
+    }
+    if drbd_state.is_primary() {
+        return Ok(());
+    }
+
+    if machine.observe(settings, &drbd_state).is_connected() {
+        return Err("refused: the peer is connected".to_owned());
+    }
+    if drbd_state.may_be_connected() {
+        return Err(format!("refused: the peer may be connected ({})", drbd_state.connection));
+    }
+    if StateFiles::new(settings).held_votes().is_none() {
+        return Err("refused: this node does not hold the votes (seize)".to_owned());
+    }
+    let disk = &drbd_state.disk;
+    if matches!(
+        disk,
+        DrbdDataState::Diskless
+            | DrbdDataState::Failed
+            | DrbdDataState::Detaching
+            | DrbdDataState::Attaching
+    ) {
+        return Err(format!("refused: the disk is {disk}"));
+    }
+
+    log_message(&format!("force-primary: by hand, with the disk {disk}"));
+    subprocess::run_with_timeout(
+        Duration::from_secs(40),
+        Command::new("drbdadm").args(["primary", "--force", &settings.resource]),
+    )?;
+    if !machine.read_drbd_state(settings).is_primary() {
+        return Err("still not Primary".to_owned());
+    }
+
+    submit_request(settings, ControlRequest::AcceptDataLoss);
+    Ok(())
 }
 
 /// Runs `mfs-ha stop-all`, which follows the end of keepalived. At a shutdown, DRBD and the network

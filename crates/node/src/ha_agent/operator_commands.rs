@@ -319,7 +319,7 @@ impl HaAgent {
             RefusalReason::NotPrimary => {
                 format!(
                     "{name}: refused: this node is {}, not Primary",
-                    text_or(&self.drbd_state.role, "not configured")
+                    self.drbd_state.role.name_or("not configured")
                 )
             }
             RefusalReason::NotInSync | RefusalReason::PeerNotUpToDate => {
@@ -348,6 +348,6 @@ impl HaAgent {
     /// Formats DRBD's connection state and both disk states, as in `Connected UpToDate/UpToDate`.
     pub(super) fn describe_replication(&self) -> String {
         let state = &self.drbd_state;
-        format!("{} {}/{}", state.connection, state.disk, text_or(&state.peer_disk, "DUnknown"))
+        format!("{} {}/{}", state.connection, state.disk, state.peer_disk_name())
     }
 }

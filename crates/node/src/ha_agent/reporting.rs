@@ -3,6 +3,7 @@
 //! [`HaAgent::log_report`].
 
 use agent_status::{FaultKind, UnhealthyReason};
+use drbd_state::DrbdConnectionState;
 use failover_core::{
     DrbdDiskState, DrbdRole, FaultCause, HealthProblem, RequestedRole, StatusEvent,
 };
@@ -92,7 +93,7 @@ impl HaAgent {
             // connection instead.
             HealthProblem::ReplicaNotPromotable
                 if self.drbd_state.disk() == DrbdDiskState::Inconsistent
-                    && self.drbd_state.connection != "StandAlone" =>
+                    && self.drbd_state.connection != DrbdConnectionState::StandAlone =>
             {
                 UnhealthyReason::DiskInconsistent
             }
@@ -306,7 +307,7 @@ impl HaAgent {
             let peer_state = if observed.peer_role == DrbdRole::Primary {
                 "primary"
             } else {
-                &drbd_state.peer_disk
+                drbd_state.peer_disk.as_str()
             };
             log_message(&format!(
                 "yield: {peer} is {}",

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use drbd_state::DrbdConnectionState;
 use failover_core::{CoreEvent, DrbdRole, FailoverStep, Millis, Notification};
 
 use super::standalone_cause::{SAVED_CAUSE_FILE, read_standalone_cause};
@@ -88,7 +89,7 @@ impl HaAgent {
     /// address is missing, and the kernel log may have lost it by then.
     pub(super) fn save_standalone_cause(&mut self) {
         let now = uptime_ms();
-        if self.drbd_state.connection != "StandAlone" {
+        if self.drbd_state.connection != DrbdConnectionState::StandAlone {
             self.retries.next_kernel_log_check_at = 0;
             if self.observed.role != DrbdRole::Unknown {
                 self.files.remove(SAVED_CAUSE_FILE);

@@ -8,6 +8,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use drbd_state::DrbdConnectionState;
 use failover_core::StandAloneCause;
 
 use crate::settings::HaSettings;
@@ -71,26 +72,14 @@ fn parse_standalone_cause(
 
     // Only the lines since DRBD last began to wait for its peer, or was last connected, are about
     // this disconnection.
-    let is_transient = |state: &str| {
-        [
-            "WFReportParams",
-            "NetworkFailure",
-            "BrokenPipe",
-            "ProtocolError",
-            "Timeout",
-            "TearDown",
-            "Disconnecting",
-            "StandAlone",
-        ]
-        .contains(&state)
-    };
-    let start = lines
-        .iter()
-        .rposition(|line| new_connection_state(line).is_some_and(|state| !is_transient(state)));
+    let start = lines.iter().rposition(|line| {
+        new_connection_state(line).is_some_and(|state| !is_transient_state(&state))
+    });
     let start_state = start.and_then(|index| new_connection_state(lines.get(index)?));
     let attempt = lines.get(start.unwrap_or(0)..)?;
-    let Some(end) =
-        attempt.iter().position(|line| new_connection_state(line) == Some("Disconnecting"))
+    let Some(end) = attempt
+        .iter()
+        .position(|line| new_connection_state(line) == Some(DrbdConnectionState::Disconnecting))
     else {
         // A newer state change makes the saved cause obsolete.
         return start.map(|_| StandAloneCause::Disconnected);
@@ -102,10 +91,10 @@ fn parse_standalone_cause(
     };
     let has_handshake_failed = match start_state {
         // DRBD 8.4 reports the packet that it has rejected, after the state change.
-        Some("WFConnection") => contains(attempt, &["error receiving"]),
+        Some(DrbdConnectionState::WFConnection) => contains(attempt, &["error receiving"]),
         // DRBD 9 stays in this state during the handshake, and has no message that is common to all
         // refusals.
-        Some("Connecting") => contains(before_end, &["Handshake to peer"]),
+        Some(state) if state.is_drbd9_connecting() => contains(before_end, &["Handshake to peer"]),
         _ => false,
     };
     Some(if contains(attempt, &COMMAND_TAGS) {
@@ -119,9 +108,28 @@ fn parse_standalone_cause(
     })
 }
 
+/// Returns whether DRBD passes through `state` during a handshake or when a connection ends.
+fn is_transient_state(state: &DrbdConnectionState) -> bool {
+    use DrbdConnectionState::*;
+
+    matches!(
+        state,
+        WFReportParams
+            | NetworkFailure
+            | BrokenPipe
+            | ProtocolError
+            | Timeout
+            | TearDown
+            | Disconnecting
+            | StandAlone
+    )
+}
+
 /// Returns `NEW` from a line that contains `conn( OLD -> NEW )`.
-fn new_connection_state(line: &str) -> Option<&str> {
-    line.split_once("conn( ")?.1.split_once(" -> ")?.1.split(' ').next()
+fn new_connection_state(line: &str) -> Option<DrbdConnectionState> {
+    let (_, change) = line.split_once("conn( ")?;
+    let (_, new_state) = change.split_once(" -> ")?;
+    new_state.split(' ').next().map(DrbdConnectionState::from_drbd_name)
 }
 
 #[cfg(test)]

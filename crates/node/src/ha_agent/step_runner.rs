@@ -116,11 +116,7 @@ impl HaAgent {
         let in_place = self.steps.repair_restart_running
             || (step == FailoverStep::AddVip && !self.core.has_job());
         if matches!(step, FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd) {
-            let connection = if self.drbd_state.connection.is_empty() {
-                "not configured"
-            } else {
-                &self.drbd_state.connection
-            };
+            let connection = self.drbd_state.connection.name_or("not configured");
             log_message(&format!(
                 "resource {} is {connection}: trying again",
                 self.settings.resource

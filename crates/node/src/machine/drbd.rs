@@ -1,53 +1,76 @@
 //! Parses the state of the DRBD resource into a [`DrbdResourceState`]: from `/proc/drbd` for DRBD
 //! 8, and from `drbdsetup events2` for DRBD 9.
 
+use drbd_state::{DrbdConnectionState, DrbdDataState, DrbdResourceRole, ProcField};
 use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole};
 
 /// The connection state, roles and disk states of the DRBD resource, in the terms that DRBD 8
 /// prints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrbdResourceState {
-    pub connection: String,
-    pub role: String,
-    pub peer_role: String,
-    pub disk: String,
-    pub peer_disk: String,
+    pub connection: DrbdConnectionState,
+    pub role: DrbdResourceRole,
+    pub peer_role: DrbdResourceRole,
+    pub disk: DrbdDataState,
+    pub peer_disk: DrbdDataState,
 }
 
 impl Default for DrbdResourceState {
     /// Returns the state of a resource that is not up.
     fn default() -> Self {
-        let none = String::new;
         Self {
-            connection: none(),
-            role: none(),
-            peer_role: "Unknown".to_owned(),
-            disk: none(),
-            peer_disk: "DUnknown".to_owned(),
+            connection: DrbdConnectionState::ABSENT,
+            role: DrbdResourceRole::ABSENT,
+            peer_role: DrbdResourceRole::Unknown,
+            disk: DrbdDataState::ABSENT,
+            peer_disk: DrbdDataState::DUnknown,
         }
     }
 }
 
 impl DrbdResourceState {
+    /// Returns whether the resource is up, with or without its disk.
+    pub fn is_up(&self) -> bool {
+        self.role != DrbdResourceRole::ABSENT
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.role == DrbdResourceRole::Primary
+    }
+
+    pub fn is_secondary(&self) -> bool {
+        self.role == DrbdResourceRole::Secondary
+    }
+
+    /// Returns the name of the peer's role, which is never empty.
+    pub fn peer_role_name(&self) -> &str {
+        self.peer_role.name_or(const { &DrbdResourceRole::Unknown }.as_str())
+    }
+
+    /// Returns the name of the peer's disk state, which is never empty.
+    pub fn peer_disk_name(&self) -> &str {
+        self.peer_disk.name_or(const { &DrbdDataState::DUnknown }.as_str())
+    }
+
     pub fn role(&self) -> DrbdRole {
-        parse_drbd_role(&self.role)
+        to_core_role(&self.role)
     }
 
     pub fn peer_role(&self) -> DrbdRole {
-        parse_drbd_role(&self.peer_role)
+        to_core_role(&self.peer_role)
     }
 
     /// Maps DRBD's connection state to the cases that the failover core distinguishes. An unknown
     /// state counts as `StandAlone`, which permits the least: nothing is assumed to reach the peer,
     /// and a standby is promotable only if it already holds the votes.
     pub fn link(&self) -> DrbdLinkState {
-        parse_drbd_link_state(&self.connection).unwrap_or(DrbdLinkState::StandAlone)
+        to_core_link_state(&self.connection).unwrap_or(DrbdLinkState::StandAlone)
     }
 
     /// Returns whether DRBD is connected to its peer or in an unknown state, so that the peer's
     /// writes may reach the local disk.
     pub fn may_be_connected(&self) -> bool {
-        self.is_connected() || parse_drbd_link_state(&self.connection).is_none()
+        self.is_connected() || to_core_link_state(&self.connection).is_none()
     }
 
     /// Returns whether DRBD is connected to its peer, with or without a running resync.
@@ -56,53 +79,54 @@ impl DrbdResourceState {
     }
 
     pub fn disk(&self) -> DrbdDiskState {
-        parse_drbd_disk_state(&self.disk)
+        to_core_disk_state(&self.disk)
     }
 
     pub fn peer_disk(&self) -> DrbdDiskState {
-        parse_drbd_disk_state(&self.peer_disk)
+        to_core_disk_state(&self.peer_disk)
     }
 }
 
-/// Parses a connection state of DRBD 8.4 or 9, or a replication state of DRBD 9, as named in DRBD's
-/// `drbd_strings.c`. Returns `None` for any other text. [`parse_drbd9_state`] has already replaced
-/// `Established` and `Off`.
-fn parse_drbd_link_state(name: &str) -> Option<DrbdLinkState> {
-    match name {
+/// Maps a connection state to the failover core's. Returns `None` for an unknown state.
+fn to_core_link_state(state: &DrbdConnectionState) -> Option<DrbdLinkState> {
+    use DrbdConnectionState::*;
+
+    match state {
         // `Disconnecting` counts too, so that a resource that an operator disconnects is not seen
         // as waiting for its peer.
-        "StandAlone" | "Disconnecting" => Some(DrbdLinkState::StandAlone),
+        StandAlone | Disconnecting => Some(DrbdLinkState::StandAlone),
         // An online verification only reads. Both disks stay up to date, and get every write.
-        "Connected" | "VerifyS" | "VerifyT" => Some(DrbdLinkState::Connected),
-        "" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError"
-        | "TearDown" | "WFConnection" | "WFReportParams" | "Connecting" | "Unconfigured" => {
+        Connected | VerifyS | VerifyT => Some(DrbdLinkState::Connected),
+        Unconnected | Timeout | BrokenPipe | NetworkFailure | ProtocolError | TearDown
+        | WFConnection | WFReportParams | Unconfigured => Some(DrbdLinkState::Connecting),
+        StartingSyncS | StartingSyncT | WFBitMapS | WFBitMapT | WFSyncUUID | SyncSource
+        | SyncTarget | PausedSyncS | PausedSyncT | Ahead | Behind => Some(DrbdLinkState::Syncing),
+        Other(_) if *state == DrbdConnectionState::ABSENT || state.is_drbd9_connecting() => {
             Some(DrbdLinkState::Connecting)
         }
-        "StartingSyncS" | "StartingSyncT" | "WFBitMapS" | "WFBitMapT" | "WFSyncUUID"
-        | "SyncSource" | "SyncTarget" | "PausedSyncS" | "PausedSyncT" | "Ahead" | "Behind" => {
-            Some(DrbdLinkState::Syncing)
-        }
-        _ => None,
+        Other(_) => None,
     }
 }
 
-/// Parses DRBD's name of a role. Any other text yields `Unknown`.
-fn parse_drbd_role(name: &str) -> DrbdRole {
-    match name {
-        "Primary" => DrbdRole::Primary,
-        "Secondary" => DrbdRole::Secondary,
+/// Maps a role to the failover core's.
+fn to_core_role(state: &DrbdResourceRole) -> DrbdRole {
+    match state {
+        DrbdResourceRole::Primary => DrbdRole::Primary,
+        DrbdResourceRole::Secondary => DrbdRole::Secondary,
         _ => DrbdRole::Unknown,
     }
 }
 
-/// Parses DRBD's name of a disk state. Transient states and any other text yield `Unknown`.
-fn parse_drbd_disk_state(name: &str) -> DrbdDiskState {
-    match name {
-        "Diskless" | "Failed" | "Detaching" => DrbdDiskState::Diskless,
-        "Inconsistent" => DrbdDiskState::Inconsistent,
-        "Outdated" => DrbdDiskState::Outdated,
-        "Consistent" => DrbdDiskState::Consistent,
-        "UpToDate" => DrbdDiskState::UpToDate,
+/// Maps a disk state to the failover core's. Transient and unknown states yield `Unknown`.
+fn to_core_disk_state(state: &DrbdDataState) -> DrbdDiskState {
+    match state {
+        DrbdDataState::Diskless | DrbdDataState::Failed | DrbdDataState::Detaching => {
+            DrbdDiskState::Diskless
+        }
+        DrbdDataState::Inconsistent => DrbdDiskState::Inconsistent,
+        DrbdDataState::Outdated => DrbdDiskState::Outdated,
+        DrbdDataState::Consistent => DrbdDiskState::Consistent,
+        DrbdDataState::UpToDate => DrbdDiskState::UpToDate,
         _ => DrbdDiskState::Unknown,
     }
 }
@@ -122,17 +146,18 @@ pub fn parse_drbd8_state(proc_drbd: &str, minor: &str) -> DrbdResourceState {
     let mut state = DrbdResourceState::default();
     let line =
         proc_drbd.lines().find_map(|line| line.trim_start().strip_prefix(minor)?.strip_prefix(':'));
-    for field in line.unwrap_or_default().split_whitespace() {
-        let split_pair = |pair: &str| {
-            pair.split_once('/').map_or((pair.to_owned(), String::new()), |(local, peer)| {
-                (local.to_owned(), peer.to_owned())
-            })
-        };
-        match field.split_once(':') {
-            Some(("cs", connection)) => connection.clone_into(&mut state.connection),
-            Some(("ro", roles)) => (state.role, state.peer_role) = split_pair(roles),
-            Some(("ds", disks)) => (state.disk, state.peer_disk) = split_pair(disks),
-            _ => {}
+
+    for field in line.unwrap_or_default().split_whitespace().filter_map(ProcField::parse) {
+        match field {
+            ProcField::Connection(connection) => state.connection = connection,
+            ProcField::Roles { own, peer } => {
+                state.role = own;
+                state.peer_role = peer.unwrap_or(DrbdResourceRole::ABSENT);
+            }
+            ProcField::Disks { own, peer } => {
+                state.disk = own;
+                state.peer_disk = peer.unwrap_or(DrbdDataState::ABSENT);
+            }
         }
     }
     state
@@ -144,26 +169,29 @@ pub fn parse_drbd8_state(proc_drbd: &str, minor: &str) -> DrbdResourceState {
 pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
     let renamed = !events.contains(&format!(" conn-name:{peer} "));
     let mut state = DrbdResourceState::default();
-    let mut replication = "Off";
+    let mut replication = None;
     for line in events.lines() {
         let mut fields = line.split_whitespace();
         let (Some("exists"), Some(kind)) = (fields.next(), fields.next()) else { continue };
         let values: Vec<(&str, &str)> = fields.filter_map(|field| field.split_once(':')).collect();
         let get = |name: &str| values.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
         let is_our_peer = renamed || get("conn-name") == Some(peer);
-        let set = |target: &mut String, name: &str| {
-            get(name).into_iter().for_each(|value| value.clone_into(target))
-        };
+
         match kind {
-            "resource" => set(&mut state.role, "role"),
-            "device" => set(&mut state.disk, "disk"),
+            "resource" => {
+                state.role = get("role").map_or(state.role, DrbdResourceRole::from_drbd_name)
+            }
+            "device" => state.disk = get("disk").map_or(state.disk, DrbdDataState::from_drbd_name),
             "connection" if is_our_peer => {
-                set(&mut state.connection, "connection");
-                set(&mut state.peer_role, "role");
+                state.connection =
+                    get("connection").map_or(state.connection, DrbdConnectionState::from_drbd_name);
+                state.peer_role =
+                    get("role").map_or(state.peer_role, DrbdResourceRole::from_drbd_name);
             }
             "peer-device" if is_our_peer => {
-                replication = get("replication").unwrap_or(replication);
-                set(&mut state.peer_disk, "peer-disk");
+                replication = get("replication").or(replication);
+                state.peer_disk =
+                    get("peer-disk").map_or(state.peer_disk, DrbdDataState::from_drbd_name);
             }
             _ => {}
         }
@@ -171,22 +199,16 @@ pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
 
     // While it comes up, the resource has neither a disk nor a connection, which DRBD 8 calls
     // `Unconfigured`. No disk has failed.
-    if state.role == "Secondary"
-        && matches!(
-            (state.disk.as_str(), state.connection.as_str()),
-            ("" | "Diskless", "" | "StandAlone")
-        )
-    {
+    let has_no_disk = [DrbdDataState::ABSENT, DrbdDataState::Diskless].contains(&state.disk);
+    let has_no_connection =
+        [DrbdConnectionState::ABSENT, DrbdConnectionState::StandAlone].contains(&state.connection);
+    if state.is_secondary() && has_no_disk && has_no_connection {
         return DrbdResourceState::default();
     }
 
     // Operators and mfsctl expect the terms of DRBD 8.
-    match (state.connection.as_str(), replication) {
-        ("Connected", "Established" | "Off") => {}
-        ("Connected", _) => replication.clone_into(&mut state.connection),
-        ("Connecting", _) => "WFConnection".clone_into(&mut state.connection),
-        _ => {}
-    }
+    state.connection =
+        state.connection.with_replication(replication).unwrap_or(DrbdConnectionState::Connected);
     state
 }
 
@@ -274,7 +296,7 @@ mod tests {
         assert_eq!(
             parse_drbd9_state(&text.replace("connection:Connected", "connection:Connecting"), "m2")
                 .connection,
-            "WFConnection"
+            DrbdConnectionState::WFConnection
         );
     }
 
@@ -298,7 +320,10 @@ mod tests {
         );
 
         for up in [shown("UpToDate", "StandAlone"), shown("Diskless", "Connecting")] {
-            assert_eq!([up.role, up.peer_role, up.peer_disk], ["Secondary", "Unknown", "DUnknown"]);
+            assert_eq!(
+                [up.role.as_str(), up.peer_role.as_str(), up.peer_disk.as_str()],
+                ["Secondary", "Unknown", "DUnknown"]
+            );
         }
     }
 }

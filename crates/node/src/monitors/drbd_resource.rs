@@ -17,10 +17,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use drbd_state::DrbdDataState;
 use failover_core::FailoverStep;
 use jiff::civil::DateTime;
 
 use crate::disk_worker::DiskWorker;
+use crate::machine::drbd::DrbdResourceState;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
 use crate::steps::run_standalone_step;
@@ -57,6 +59,20 @@ enum ResourceAvailability {
     Up,
 }
 
+impl ResourceAvailability {
+    fn of(volume: &DrbdResourceState) -> Self {
+        let without_disk =
+            [DrbdDataState::ABSENT, DrbdDataState::Diskless, DrbdDataState::Attaching];
+        if !volume.is_up() {
+            Self::Down
+        } else if without_disk.contains(&volume.disk) {
+            Self::Diskless
+        } else {
+            Self::Up
+        }
+    }
+}
+
 /// Watches for a DRBD resource that is down or diskless by accident.
 #[derive(Default)]
 pub struct DrbdResourceMonitor {
@@ -73,11 +89,7 @@ impl DrbdResourceMonitor {
     /// down, and attaches a disk that has appeared after the boot. Does neither during a pause or a
     /// change of role.
     pub fn on_tick(&mut self, tick: &TickContext, paused: bool) {
-        let state = match (tick.volume.role.as_str(), tick.volume.disk.as_str()) {
-            ("", _) => ResourceAvailability::Down,
-            (_, "" | "Diskless" | "Attaching") => ResourceAvailability::Diskless,
-            _ => ResourceAvailability::Up,
-        };
+        let state = ResourceAvailability::of(tick.volume);
         if self.state.replace(state) != Some(state) {
             self.on_availability_changed(tick, state);
         }

@@ -9,6 +9,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use drbd_state::DrbdResourceRole;
 use failover_core::RequestedRole;
 
 use crate::log_message;
@@ -52,7 +53,9 @@ impl ElectionMonitor {
             self.suspect_role = None;
         } else if self.suspect_role.replace(tick.requested_role) != Some(tick.requested_role) {
             // A single check may fall between the election and its notification.
-        } else if tick.observation.is_connected() && tick.volume.peer_role == "Primary" {
+        } else if tick.observation.is_connected()
+            && tick.volume.peer_role == DrbdResourceRole::Primary
+        {
             // keepalived 1 leaves its address behind when it is killed. This node was not elected
             // while the peer serves.
             self.suspect_role = None;

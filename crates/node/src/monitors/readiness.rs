@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use agent_status::{VolumeProblem, code_line};
+use drbd_state::{DrbdDataState, DrbdResourceRole};
 use failover_core::{DrbdRole, RequestedRole};
 
 use self::arp_owners::{has_at_most_one_owner, list_owners_with_arping};
@@ -369,7 +370,7 @@ impl ReadinessProblems {
             }
             // DRBD drops a new disk whose sectors are larger than the file system's before it has
             // all data.
-            None if drbd_state.disk == "UpToDate" => {
+            None if drbd_state.disk == DrbdDataState::UpToDate => {
                 self.add_volume_problem(
                     VolumeProblem::DiskUnreadable,
                     &format!("no file system can be read on {backing_disk}, the disk under DRBD"),
@@ -458,7 +459,7 @@ impl ReadinessProblems {
     /// Checks, while the peer is Primary, that no other machine answers ARP requests for the
     /// virtual IP.
     fn check_vip_conflict(&mut self, settings: &HaSettings, drbd_state: &DrbdResourceState) {
-        if drbd_state.peer_role != "Primary" {
+        if drbd_state.peer_role != DrbdResourceRole::Primary {
             return;
         }
         let Some(interface) = neighbours::vip_interface_name(settings) else { return };
@@ -519,15 +520,15 @@ fn read_first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
 pub fn run_prove(settings: &HaSettings) -> (String, u8) {
     let mut machine = LocalMachine::new(&settings.proc);
     let role = machine.read_drbd_state(settings).role;
-    if role != "Secondary" {
-        let role = if role.is_empty() { "not configured" } else { &role };
+    if role != DrbdResourceRole::Secondary {
+        let role = role.name_or("not configured");
         return (format!("prove: this node is {role}, not a standby"), 1);
     }
 
     trial::run_config_trial(settings, true);
     let drbd_state = machine.read_drbd_state(settings);
     // No readiness is required of a node that is being promoted or was stopped on purpose.
-    let problems = if drbd_state.role != "Secondary"
+    let problems = if !drbd_state.is_secondary()
         || settings.run_dir.join("busy").exists()
         || settings.var_dir.join("down").exists()
     {

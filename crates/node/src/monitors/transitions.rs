@@ -5,6 +5,7 @@
 mod master;
 mod replication;
 
+use drbd_state::{DrbdConnectionState, DrbdResourceRole};
 use failover_core::{DrbdLinkState, DrbdRole, FailoverCore, HealthProblem, Millis, RequestedRole};
 
 pub use self::master::{MasterFailureReporter, record_master_exit};
@@ -127,8 +128,7 @@ fn describe_promotion_cause(tick: &TickContext) -> (AlertSeverity, String) {
         };
         (AlertSeverity::Warning, reason)
     } else if !observed.is_connected() {
-        let connection =
-            if tick.volume.connection.is_empty() { "down" } else { &tick.volume.connection };
+        let connection = tick.volume.connection.name_or("down");
         let since =
             tick.peer_lost_for.map(|seconds| format!(", for {seconds} s")).unwrap_or_default();
         (
@@ -138,7 +138,7 @@ fn describe_promotion_cause(tick: &TickContext) -> (AlertSeverity, String) {
                  without a standby"
             ),
         )
-    } else if tick.volume.peer_role == "Primary" {
+    } else if tick.volume.peer_role == DrbdResourceRole::Primary {
         (AlertSeverity::Notice, format!("{peer} steps down"))
     } else {
         (AlertSeverity::Notice, format!("{peer} is connected and does not serve"))
@@ -317,8 +317,10 @@ pub fn explain_health_problem(
             settings.peer,
             timer_reason("yield").unwrap_or_default()
         ),
-        HealthProblem::ReplicaNotPromotable if drbd_state.connection == "StandAlone" => {
-            "replication is StandAlone".to_owned()
+        HealthProblem::ReplicaNotPromotable
+            if drbd_state.connection == DrbdConnectionState::StandAlone =>
+        {
+            format!("replication is {}", drbd_state.connection)
         }
         HealthProblem::DiskMissing | HealthProblem::ReplicaNotPromotable => {
             format!("the disk is {}", drbd_state.disk)

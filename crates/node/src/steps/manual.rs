@@ -15,32 +15,36 @@ use super::{
     RoleChangeDirection, execute_step, master_start, master_stop, master_unit, repair, replication,
     run_step_with_deadline, volume,
 };
+use crate::command_line::StepCommand;
 use crate::machine::{liveness, uptime_ms};
 use crate::settings::HaSettings;
 use crate::start::trial;
 use crate::state_files::wake_agent;
 use crate::{corruption, exit_code_for, log_failure, signals};
 
-/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of
-/// this module's commands.
-pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
-    let name = args.first()?.as_str();
-    let argument = args.get(1);
+/// Runs `command` with the arguments that follow its name. An error message begins with `name`.
+pub fn run_step_command(
+    settings: &HaSettings,
+    command: StepCommand,
+    name: &str,
+    args: &[String],
+) -> ExitCode {
+    let argument = args.first();
     let mut context = StepContext::new(Arc::new(settings.clone()), None);
     context.manual = true;
 
-    let result = match name {
-        "promote" => run_exclusively(context, promote_manually),
-        "demote" => run_exclusively(context, demote_manually),
-        "open-volume" => run_as_paused_primary(context, open_volume),
-        "repair-volume" => run_as_paused_primary(context, repair::repair_file_system),
-        "forget-corruption" => corruption::clear_local_record(settings),
-        "restart-master" => require_valid_master_config(&context)
+    let result = match command {
+        StepCommand::Promote => run_exclusively(context, promote_manually),
+        StepCommand::Demote => run_exclusively(context, demote_manually),
+        StepCommand::OpenVolume => run_as_paused_primary(context, open_volume),
+        StepCommand::RepairVolume => run_as_paused_primary(context, repair::repair_file_system),
+        StepCommand::ForgetCorruption => corruption::clear_local_record(settings),
+        StepCommand::RestartMaster => require_valid_master_config(&context)
             .and_then(|()| run_exclusively(context, restart_master)),
-        "reload-master" => {
+        StepCommand::ReloadMaster => {
             require_valid_master_config(&context).and_then(|()| reload_master(&context))
         }
-        "end-master" => {
+        StepCommand::EndMaster => {
             // systemd passes no pid if mfsmaster has already exited.
             if let Some(pid) =
                 argument.and_then(|number| number.parse().ok()).filter(|pid| *pid > 1)
@@ -49,12 +53,11 @@ pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCo
             }
             Ok(())
         }
-        "wait-serving" => {
-            return Some(run_wait_serving(&context, argument.map_or("60", String::as_str)));
+        StepCommand::WaitServing => {
+            return run_wait_serving(&context, argument.map_or("60", String::as_str));
         }
-        _ => return None,
     };
-    Some(exit_code_for(result, name))
+    exit_code_for(result, name)
 }
 
 /// Runs `work` with the role lock and the marker `busy`, so that the HA agent runs no step

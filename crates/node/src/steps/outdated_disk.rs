@@ -5,6 +5,8 @@
 //! happen before the HA agent has observed the disk, so the state is read from DRBD's metadata
 //! before the resource comes up.
 
+use drbd_state::DrbdDataState;
+
 use super::context::{redact_shared_secret, run_with_timeout};
 use crate::log_message;
 use crate::settings::HaSettings;
@@ -18,10 +20,14 @@ const QUERY_TIMEOUT_SECS: u64 = 30;
 /// A failed query is only logged, because a master whose disk is missing must still come up. The
 /// agent's observation and the peer's report then remain as evidence.
 pub fn record_outdated_disk(settings: &HaSettings) {
+    // The local state comes first, and may be followed by that of the peer. Other lines are
+    // warnings.
+    let shows_outdated = |line: &str| {
+        line.split('/').next().map(DrbdDataState::from_drbd_name) == Some(DrbdDataState::Outdated)
+    };
+
     match run_with_timeout(QUERY_TIMEOUT_SECS, "drbdadm", &["dstate", &settings.resource]) {
-        // The local state comes first, and may be followed by that of the peer. Other lines are
-        // warnings.
-        Ok(output) if output.lines().any(|line| line.split('/').next() == Some("Outdated")) => {
+        Ok(output) if output.lines().any(shows_outdated) => {
             StateFiles::new(settings).mark_data_outdated();
         }
         Ok(_) => {}

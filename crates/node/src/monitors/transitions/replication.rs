@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use drbd_state::{DrbdDataState, DrbdResourceRole};
+
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::liveness;
 use crate::tick::{BackgroundTask, TickContext};
@@ -22,7 +24,8 @@ pub struct ReplicationReporter {
     /// were wrong, and the first alert may have been overlooked for months.
     remind_at: Option<u64>,
     resource_down_since: Option<u64>,
-    last_peer_role: String,
+    /// The peer's role when it was last connected. `None` if this agent has not seen it.
+    last_peer_role: Option<DrbdResourceRole>,
     /// Whether the peer was shut down cleanly, which shows in its data being outdated before
     /// anybody held the votes. `None` until that is decided for the current loss.
     peer_shut_down: Option<bool>,
@@ -42,7 +45,8 @@ impl ReplicationReporter {
         let observed = tick.observation;
         self.remind_of_missing_standby(tick);
         if observed.is_connected() {
-            tick.volume.peer_role.clone_into(&mut self.last_peer_role);
+            self.last_peer_role = Some(tick.volume.peer_role.clone())
+                .filter(|role| *role != DrbdResourceRole::ABSENT);
             self.peer_shut_down = None;
             self.next_peer_probe_at = 0;
             if !observed.is_in_sync() || self.synced_reported {
@@ -51,13 +55,14 @@ impl ReplicationReporter {
         }
 
         let previous = tick.files.read_value("told-replication").unwrap_or_default();
-        let outdated =
-            observed.is_primary() && tick.volume.peer_disk == "Outdated" && has_witnesses;
+        let outdated = observed.is_primary()
+            && tick.volume.peer_disk == DrbdDataState::Outdated
+            && has_witnesses;
 
         // An agent that has just started finds the votes that were claimed after the peer had shut
         // down.
         let without_fencing =
-            !tick.has_votes || (previous == "away" && self.last_peer_role.is_empty());
+            !tick.has_votes || (previous == "away" && self.last_peer_role.is_none());
         let shut_down = !observed.is_in_sync()
             && *self.peer_shut_down.get_or_insert(outdated && without_fencing)
             && outdated;
@@ -77,7 +82,7 @@ impl ReplicationReporter {
             return;
         }
 
-        let up = !tick.volume.role.is_empty();
+        let up = tick.volume.is_up();
         if previous.is_empty() && state == "lost" {
             let absent_for = if up {
                 tick.peer_lost_for
@@ -91,8 +96,7 @@ impl ReplicationReporter {
 
         // An operator who has paused failover may be working on this standby. As long as the peer
         // serves, it reports the loss itself.
-        let standby =
-            tick.volume.role == "Secondary" && self.last_peer_role == "Primary" && state == "lost";
+        let standby = self.is_standby_of_primary(tick) && state == "lost";
         if standby && tick.operator_hold().is_some() && self.is_peer_serving(tick) {
             return;
         }
@@ -133,6 +137,11 @@ impl ReplicationReporter {
                 raise_alert(AlertSeverity::Notice, "replication-synced", &message);
             }
         }
+    }
+
+    /// Returns whether this node is Secondary, and its peer was Primary when it was last connected.
+    fn is_standby_of_primary(&self, tick: &TickContext) -> bool {
+        tick.volume.is_secondary() && self.last_peer_role == Some(DrbdResourceRole::Primary)
     }
 
     /// Raises an alert once a day on a Primary whose replication has not been in sync for a day or
@@ -183,7 +192,7 @@ impl ReplicationReporter {
     /// machines are often switched off then.
     fn assess_peer_loss(&self, tick: &TickContext) -> (AlertSeverity, String) {
         let peer = &tick.settings.peer;
-        if tick.volume.role != "Secondary" || self.last_peer_role != "Primary" {
+        if !self.is_standby_of_primary(tick) {
             return (
                 if tick.stopped_on_purpose {
                     AlertSeverity::Notice
