@@ -4,7 +4,8 @@ stages:
   - id: unmount
     title: The node's mounts are removed
     on: clients
-    # If a mount is in use, the removal is not recorded: otherwise later runs would resume an abandoned removal.
+    # If a mount is in use, the removal is not recorded: otherwise later runs would resume an
+    # abandoned removal.
     steps: [client-mounts, leaving-noted]
   - id: mark
     title: The disks are marked for removal

@@ -10,7 +10,8 @@ stages:
     on: masters
     steps: [restore-begin, restore-hold]
     undo: [restore-release, restore-undone]
-  # Before the metaloggers stop: the last changes may never reach the corrupt volume.
+  # Demote before the metaloggers stop, because the last changes may reach only them and not the
+  # corrupt volume.
   - id: let-go
     title: No master serves
     on: masters

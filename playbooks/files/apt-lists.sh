@@ -1,7 +1,9 @@
-# First part of scripts that use apt. They set `sources`: the only list of sources to use, or `-` for all of the host's; `parts`, where
-# another directory takes the place of /etc/apt/sources.list.d; and `preferences`, where another file takes that of /etc/apt/preferences.
+# Functions that are prepended to the scripts that use apt. Those scripts set:
+#   sources      the only sources list to use, or `-` for all of the host's lists
+#   parts        optional: a directory to use instead of /etc/apt/sources.list.d
+#   preferences  optional: a file to use instead of /etc/apt/preferences
 
-# apt TOOL ARGUMENT...: an apt tool with those sources.
+# apt TOOL ARGUMENT...: runs an apt tool with those settings.
 apt() {
 	program=$1
 	shift
@@ -11,8 +13,9 @@ apt() {
 	"$program" -o DPkg::Lock::Timeout=300 "$@"
 }
 
-# new_key: fetches the official repository's key again where `complaint` says that a signature's key is missing, expired or "not bound":
-# Debian 13 says so of one that is bound by SHA-1. Fails where that brings no other one.
+# new_key: downloads the official repository's key again if apt's error in `complaint` reports a key
+# as missing, expired or "not bound" (Debian 13's term for a SHA-1 binding signature). Fails unless
+# that yields a different key.
 new_key() {
 	key=/etc/apt/keyrings/mfsctl-moosefs.asc url=https://repository.moosefs.com/moosefs.key
 	printf '%s\n' "$complaint" | grep -q 'NO_PUBKEY\|EXPKEYSIG\|Missing key\|Expired on\|is not bound' || return 1
@@ -28,12 +31,12 @@ new_key() {
 	fi
 }
 
-# fresh_lists OPTION...: fetches the package lists, whatever is there, into a directory of their own, and moves them into place once
-# they are on the disk. Those of sources that cannot be reached stay as they are.
+# fresh_lists OPTION...: downloads all package lists into an empty directory, flushes them, and
+# moves them into place. The lists of unreachable sources are kept.
 #
-# apt does not wait until its lists are on the disk: a power cut leaves them empty, full of zeros or cut short. As long as
-# the repository's index stays the same, `apt-get update` then says "Hit", looks at none of them (apt 2.6), and knows no package
-# of that repository or fails for ever.
+# apt does not flush its lists, so a power cut can leave them empty, zeroed or truncated. Until the
+# repository's index changes, `apt-get update` (2.6) then reports "Hit" without checking them, and
+# apt keeps failing or finds no package of that repository.
 # shellcheck disable=SC2120 # some pass options, some none
 fresh_lists() {
 	lists=

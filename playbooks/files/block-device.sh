@@ -1,6 +1,8 @@
-# Functions that tell whether a block device may be formatted. The survey and the guards share them, so both decide alike.
+# Functions that tell whether a block device may be formatted. The survey and the guards share them,
+# so both decide alike.
 
-# Succeeds if something on the device $1 is mounted, is swap, or is the base of another device, and prints what. Returns 2 if that is unknown.
+# Succeeds if something on the device $1 is mounted, is swap, or is the base of another device, and
+# prints what. Returns 2 if that is unknown.
 is_mounted_or_held() {
   layers=$(lsblk -nro TYPE,MOUNTPOINT "$1") || { echo "lsblk cannot tell what uses it"; return 2; }
   printf '%s\n' "$layers" | {
@@ -13,7 +15,8 @@ is_mounted_or_held() {
   }
 }
 
-# Opens the device $1 read-only with O_EXCL, and returns errno. No shell tool does that; Debian always has Perl, and yum and dnf need Python.
+# Opens the device $1 read-only with O_EXCL, and returns errno. No shell tool does that; Debian
+# always has Perl, and yum and dnf need Python.
 open_exclusively() {
   if command -v perl >/dev/null; then
     # shellcheck disable=SC2016
@@ -26,7 +29,8 @@ try: os.open(sys.argv[1], os.O_RDONLY | os.O_EXCL)
 except OSError as error: sys.exit(error.errno)' "$1"
 } 2>/dev/null
 
-# Prints the users of the device $1 that lsblk does not show, one per line. A check that fails prints a line, too.
+# Prints the users of the device $1 that lsblk does not show, one per line. A check that fails
+# prints a line, too.
 list_users_once() {
   node=$(readlink -f "$1")
   sys=/sys/class/block/${node##*/}
@@ -40,10 +44,12 @@ list_users_once() {
       *) echo "it cannot be opened exclusively" ;;
     esac
   fi
-  # The device, its partitions, and the disk of a partition. Numbers, because a container may know them by other names.
+  # Device numbers of the device, its partitions and, for a partition, its disk. Names would not do,
+  # because they can differ in a container.
   numbers=" $(cat "$sys/dev" "$sys/${node##*/}"*/dev "$sys"/holders/*/dev 2>/dev/null | tr '\n' ' ')"
   [ ! -e "$sys/partition" ] || numbers="$numbers$(cat "$sys/../dev") "
-  # Processes end during the search, so its status says nothing. It worked if it found at least its own /dev/null.
+  # Processes exit during the search, so the status of find is meaningless. A successful search
+  # finds at least its own /dev/null.
   open=$(find /proc/[0-9]*/fd -maxdepth 1 -lname '/dev/*' -exec stat -L -c '%f %t %T %n' {} + 2>/dev/null)
   [ -n "$open" ] || echo "the open files of processes cannot be listed"
   printf '%s\n' "$open" | while read -r mode major minor link; do
@@ -59,7 +65,8 @@ list_users_once() {
   done
 }
 
-# The same, but only if the device is still in use after $2 attempts: udev opens a device for a moment after every change.
+# Like list_users_once, but tries up to $2 times to find the device unused, because udev briefly
+# opens a device after every change.
 list_users() {
   attempts=$2
   while users=$(list_users_once "$1") && [ -n "$users" ] && [ $((attempts -= 1)) -gt 0 ]; do
@@ -69,8 +76,9 @@ list_users() {
   [ -z "$users" ] || printf '%s\n' "$users"
 }
 
-# Prints how many bytes are not blank in blocks of the device $1. $2 is the block size, $3 the number of blocks to read at each of the
-# positions that follow. Unwritten flash memory may read as 0xFF. Fails on a read error.
+# Prints how many bytes are not blank in blocks of the device $1. $2 is the block size, $3 the
+# number of blocks to read at each of the positions that follow. Unwritten flash memory may read as
+# 0xFF. Fails on a read error.
 count_data_bytes() (
   device=$1 size=$2 blocks=$3
   shift 3
@@ -80,10 +88,11 @@ count_data_bytes() (
   echo "$count"
 )
 
-# Prints where samples of the device $1 hold data: 4 MiB at each end, and 17 MiB spread between. Fails on a read error.
+# Prints where samples of the device $1 hold data: 4 MiB at each end, and 17 MiB spread between.
+# Fails on a read error.
 sample_data() {
   case $1 in
-    # The volume under DRBD may have old data anywhere else: only this much was cleared when it was made.
+    # Only this many bytes are cleared on a new DRBD volume. The rest may hold stale data.
     /dev/drbd*) start=$(count_data_bytes "$1" 69632 1 0) middle=0 end=0 ;;
     *)
       mib=$(blockdev --getsize64 "$1") || return
@@ -106,7 +115,8 @@ sample_data() {
 # Prints $3 bytes of the device $1 from offset $2, without zero bytes.
 read_text() { dd if="$1" bs=1 skip="$2" count="$3" 2>/dev/null | LC_ALL=C tr -d '\000' | LC_ALL=C tr -c '[:print:]' '?'; }
 
-# Prints the path of the file that exists while mfsctl formats the device $1. A name under by-id is the same disk's after a boot.
+# Prints the path of the marker file that exists while mfsctl formats the device $1. It prefers the
+# name under /dev/disk/by-id, which is stable across reboots.
 formatting_mark() {
   name=$(readlink -f "$1")
   for link in /dev/disk/by-id/*; do
@@ -119,11 +129,13 @@ formatting_mark() {
 # Succeeds if the logical volume $1 has the tag $2.
 has_tag() { lvs --noheadings -o lv_tags "$1" 2>/dev/null | grep -qw "$2"; }
 
-# Succeeds if the data on the device $1, which has no signature, are known to be left over from mfsctl's own work.
+# Succeeds if the data on the device $1, which has no signature, are known to be left over from
+# mfsctl's own work.
 is_left_over() {
   [ -s "$(formatting_mark "$1")" ] && return
   [ "$(read_text "$1" 432 16)" = 'erased by mfsctl' ] && return
-  # A chunk disk (XFS, ext4) or a partition table of mfsctl's whose magic number was erased: the label is still there.
+  # A chunk disk (XFS, ext4) or a partition table of mfsctl's whose magic number was erased: the
+  # label is still there.
   for place in 0:108 1080:1144; do
     case $(read_text "$1" "${place%:*}" 2):$(read_text "$1" "${place#*:}" 12) in :mfs-[0-9a-f]???????) return 0 ;; esac
   done
@@ -152,7 +164,9 @@ require_no_data() {
   [ -z "$data" ] || { echo "$1 holds $data"; return 1; }
 }
 
-# Runs the command that follows the device $1. If it is interrupted before it has written a signature, the next run knows its data.
+# format_device DEVICE COMMAND...: runs the command with a marker file in place. If it is
+# interrupted before it writes a signature, the marker tells the next run that the data are
+# mfsctl's.
 format_device() {
   target=$1 mark=$(formatting_mark "$1")
   shift

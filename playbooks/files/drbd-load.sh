@@ -1,6 +1,8 @@
-# Loads DRBD's module. Packages of it may be made for a newer kernel only, which they bring along: then a reboot is wanted. Where only older
-# kernels have it, after an update of the system, a reboot would start the same kernel again.
-# Argument: where kernels have their modules, if not in /lib/modules.
+# Loads DRBD's kernel module, or explains why it cannot be loaded. If the module's package has
+# installed a newer kernel, a reboot helps. If only older kernels have the module, as after a system
+# update, it does not.
+#
+# usage: drbd-load.sh [MODULES_DIRECTORY]    (default: /lib/modules)
 modules=${1:-/lib/modules}
 said=$(modprobe drbd 2>&1 </dev/null) && exit 0
 echo "$said" >&2
@@ -11,7 +13,8 @@ case $said in
     exit 1
     ;;
 *'Operation not permitted'*)
-    # The first cannot be taken back. systemd sets it after it has loaded what /etc/modules-load.d names.
+    # Only a reboot resets kernel.modules_disabled. systemd sets it after it has loaded the modules
+    # in /etc/modules-load.d.
     echo "if \`sysctl kernel.modules_disabled\` says 1, no module can be loaded any more: reboot this node, which now loads DRBD's before that, then run this again. If it says 0, $keys" >&2
     exit 1
     ;;
@@ -22,7 +25,8 @@ for module in "$modules"/*/*/drbd*/drbd.ko* "$modules"/*/kernel/drivers/block/dr
     kernel=${module#"$modules"/}
     kernel=${kernel%%/*}
     [ "$kernel" != "$running" ] || exit 1
-    # ELRepo's package has the folder of the kernel that it was built for, wherever that was removed or never installed.
+    # ELRepo's package creates the directory of the kernel that it was built for, even if that
+    # kernel is not installed.
     if [ ! -e "$modules/$kernel/modules.builtin" ]; then
         gone=$kernel
     elif [ "$(printf '%s\n' "$running" "$kernel" | sort -V | tail -n 1)" = "$kernel" ]; then
@@ -39,7 +43,7 @@ case $(uname -v) in
         exit 1
         ;;
     esac
-    # A newer kernel comes without it, too, unless the second package is there.
+    # Also suggest the metapackage, without which future kernels would lack the module too.
     later=$(dpkg-query -W 'linux-image-virtual*' 2>/dev/null | sed -n 's/^linux-image-\(virtual[^[:space:]]*\)[[:space:]]\{1,\}[0-9].*/linux-image-extra-\1/p' | tail -n 1)
     echo "Ubuntu has DRBD's module for this kernel in another package: \`apt-get install linux-modules-extra-$running ${later:-linux-modules-extra-${running##*-}}\`, then run this again" >&2
     exit 1

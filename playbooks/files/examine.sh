@@ -1,16 +1,19 @@
-# Tests of files that distinguish "does not exist" from "cannot tell", joined before the scripts that use them. `test` and `grep -q` are
-# simply false after an I/O or permission error. These functions end the whole script instead, with status 1.
+# File tests that distinguish "does not exist" from "cannot tell", prepended to the scripts that use
+# them. `test` and `grep -q` are simply false after an I/O or permission error. These functions end
+# the whole script instead, with status 1.
 # shellcheck disable=SC2317 # not every script uses every function
 trap 'exit 1' USR1
 
-# cannot_examine REASON: ends the script. The signal reaches it even from a pipeline or a command substitution.
+# cannot_examine REASON: ends the script. The signal reaches it even from a pipeline or a command
+# substitution.
 cannot_examine() {
 	echo "$1: repair that, then run this again" >&2
 	kill -s USR1 $$
 	exit 1
 }
 
-# path_is TEST PATH: works like `test TEST PATH`. Only stat's message tells a shell why a path cannot be examined.
+# path_is TEST PATH: works like `test TEST PATH`. Only stat's message tells a shell why a path
+# cannot be examined.
 path_is() {
 	test "$1" "$2" && return
 	if stat_error=$(LC_ALL=C stat -L -- "$2" 2>&1 >/dev/null); then
@@ -23,7 +26,8 @@ path_is() {
 	esac
 }
 
-# file_matches PATH ARGUMENT...: succeeds if PATH is a file in which `grep ARGUMENT...` finds a line.
+# file_matches PATH ARGUMENT...: succeeds if PATH is a file in which `grep ARGUMENT...` finds a
+# line.
 file_matches() {
 	searched_file=$1
 	shift

@@ -1,12 +1,15 @@
-# Fetches a small file once (behind replace.sh): URL, path, a pattern (grep -E) that must be found in it, and a line to add at its end.
-# It arrives in full and checked, or not at all. Run as: sh -s -- URL PATH PATTERN [LINE]
+# Downloads a small file and installs it atomically. Requires replace.sh.
+#
+# usage: sh -s -- URL PATH PATTERN [LINE]
+#   PATTERN: an extended regular expression that a line of the file must match
+#   LINE: a line to append to the file
 set -eu
 url=$1 pattern=$3
 mkdir -p -- "${2%/*}"
 prepare "$2"
 trap 'rm -f -- "$draft"' EXIT
 trap 'exit 1' HUP INT TERM
-# A proxy that only apt, yum or dnf were told of is the way out for this, too.
+# If the environment names no proxy, use that of apt, yum or dnf.
 proxy=
 if [ -z "${http_proxy-}${https_proxy-}${HTTPS_PROXY-}" ]; then
 	if command -v apt-config >/dev/null 2>&1; then
@@ -17,7 +20,8 @@ if [ -z "${http_proxy-}${https_proxy-}${HTTPS_PROXY-}" ]; then
 	case $proxy in DIRECT | _none_) proxy= ;; ?*) export http_proxy="$proxy" https_proxy="$proxy" ;; esac
 fi
 get() { curl -fsSL --connect-timeout 20 --max-time 120 --retry 2 -o "$draft" -- "$url"; }
-# CentOS 7.3 knows the certificate authorities of 2015. The system's own packages come without HTTPS, and are signed.
+# Updates the CA certificates, which date from 2015 on CentOS 7.3. That works without them, because
+# the system's packages are signed and served over plain HTTP.
 newer_authorities() {
 	command -v yum >/dev/null 2>&1 || return 1
 	yum -y -q update ca-certificates </dev/null >&2 || {
@@ -35,7 +39,7 @@ fetch() {
 		exit 1
 	fi
 }
-# A cache of packages, such as apt-cacher-ng, is such a proxy too, and lets nothing else through.
+# Retry without the proxy: a package cache such as apt-cacher-ng refuses other downloads.
 fetch || { [ -n "$proxy" ] && unset http_proxy https_proxy && fetch; } || {
 	echo "cannot fetch $url; for nodes without internet, \`mfsctl docs where packages come from\` says where packages can come from" >&2
 	exit 1

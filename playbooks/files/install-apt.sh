@@ -1,12 +1,14 @@
-# Installs packages with apt (behind replace.sh and apt-lists.sh), starting no daemon on the way, and says plainly why it cannot.
-# Run as: sh -s -- VERSION SOURCES [--download-only] [--like RELEASE] PACKAGE...
-#   PACKAGE: a name, or name=version for exactly that version; `one|other`: the first that is offered
-#   VERSION: what versions of moosefs-* packages must begin with, `3.`, where none is given
-#   SOURCES: the only list of sources to use, or `-` for all of the host's
-#   --download-only: into apt's cache, where a later installation finds them without the repository
-#   --like: MooseFS of this release, `3.0.117`, as far as it is offered and fits; else the newest one
+# Installs packages with apt without starting their daemons, and explains any failure. Requires
+# replace.sh and apt-lists.sh.
+#
+# usage: sh -s -- VERSION SOURCES [--download-only] [--like RELEASE] PACKAGE...
+#   PACKAGE: a name, name=version, or alternatives `one|other` (the first available one is used)
+#   VERSION: the version prefix, such as `3.`, for moosefs-* packages without an exact version
+#   SOURCES: the only sources list to use, or `-` for all of the host's lists
+#   --download-only: only fill apt's cache, so that a later installation needs no repository
+#   --like: prefer this MooseFS release, such as `3.0.117`; fall back to the newest one
 set -u
-# needrestart of Ubuntu 24.04 would restart running daemons at the end, in no order.
+# On Ubuntu 24.04, needrestart would otherwise restart running daemons in an arbitrary order.
 export LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 line=$1 sources=$2
 shift 2
@@ -19,7 +21,7 @@ mark='# mfsctl: no daemon starts while packages are installed'
 log=$(mktemp) || exit 1
 preferences=
 ours=
-# Whether the lists were read again in this run, and what apt had to say of it.
+# Whether this run has refreshed the package lists, and apt's errors from doing so.
 read_anew=
 errors=
 
@@ -37,19 +39,19 @@ fail() {
 
 explain() {
 	if grep -q 'No space left on device\|You don.t have enough free space' "$log"; then
-		# An update of the kernel that found /boot full is completed before anything else.
+		# /boot matters too, because apt first completes a kernel update that ran out of space.
 		fail "the disk is full: $(df -P -h / /var /boot 2>/dev/null | tail -n +2 | sort -u | tr -s ' ' | tr '\n' ';')"
 	elif grep -q 'Could not get lock\|Unable to acquire the dpkg' "$log"; then
 		fail "another program locked apt for 300 s: $(grep -m1 'lock' "$log")"
 	fi
-	# What a package's own script said stands above dpkg's words on it.
+	# The output of a failed maintainer script precedes dpkg's error line.
 	said=$(grep -B 3 '^dpkg: error processing' "$log" | grep -v '^dpkg: \|^--$\|^Setting up \|^Unpacking \|^ ' | head -n 6)
-	# Its daemons need a user.
+	# Packages create a user for their daemons, which fails if the account files are immutable.
 	case $said in */etc/passwd* | */etc/group* | */etc/shadow* | */etc/gshadow*) protected /etc/passwd /etc/group /etc/shadow /etc/gshadow ;; esac
 	fail "$1:" ${said:+"$said"} "$(grep '^[EW]: \|^dpkg: error\|^Err:\|unmet dependencies\|Depends:' "$log" | tail -n 12)" "$(tail -n 5 "$log")"
 }
 
-# Has the lists read again.
+# Refreshes the package lists.
 reread() {
 	read_anew=1
 	# shellcheck disable=SC2119 # no options
@@ -57,8 +59,8 @@ reread() {
 	errors=$(grep '^Err:\|^[EW]: ' "$log" | head -n 5)
 }
 
-# query_candidates PACKAGE...: sets `candidates` to ` name=version` for each package or alternative that apt offers. One query serves all
-# checks, because apt may rebuild its cache for each.
+# query_candidates PACKAGE...: sets `candidates` to ` name=version` for each package or alternative
+# that apt offers. One query serves all checks, because apt may rebuild its cache for each.
 query_candidates() {
 	for word do
 		shift
@@ -75,7 +77,8 @@ is_offered() {
 	case $candidates in *" ${1%%[=|]*}="*) ;; *) return 1 ;; esac
 }
 
-# choose_packages PACKAGE...: sets `wanted` to the first offered alternative of each package, and `missing` to the packages that have none.
+# choose_packages PACKAGE...: sets `wanted` to the first offered alternative of each package, and
+# `missing` to the packages that have none.
 choose_packages() {
 	query_candidates "$@"
 	wanted='' missing=''
@@ -88,7 +91,8 @@ choose_packages() {
 	done
 }
 
-# check_version_line PACKAGE...: fails if apt would install another major version of MooseFS. Packages with an exact version are exempt.
+# check_version_line PACKAGE...: fails if apt would install another major version of MooseFS.
+# Packages with an exact version are exempt.
 check_version_line() {
 	wrong=
 	for candidate in $candidates; do
@@ -103,15 +107,17 @@ check_version_line() {
 		"\`apt-cache policy ${wrong%% *}\` shows which: take that one away, or correct moosefs.version or repositories.moosefs in the inventory"
 }
 
-# Not `name=version`: apt would take the newest of what these packages depend on. A priority below 1000 replaces nothing that is newer.
+# Pin the release, because with `name=version` apt would still choose the newest dependencies. A
+# priority below 1000 never causes a downgrade.
 if [ -n "$like" ]; then
 	preferences=$(mktemp) || exit 1
 	printf 'Package: moosefs-*\nPin: version %s-*\nPin-Priority: 999\n\n' "$like" >"$preferences"
 	cat /etc/apt/preferences >>"$preferences" 2>/dev/null
 fi
 
-# Waits for an installation that is under way, such as an unattended upgrade: it looks like one that was interrupted, and with the policy
-# its daemons would stay stopped. Whatever else is wrong shows below. apt before 1.9.11 (Debian 10, Ubuntu 18.04) does not wait by itself.
+# Wait for a running installation, such as an unattended upgrade. It would be mistaken for an
+# interrupted one, and our policy-rc.d would leave its daemons stopped. Other errors are reported
+# later. apt before 1.9.11 (Debian 10, Ubuntu 18.04) does not wait for the lock by itself.
 patience=$(($(date +%s) + 300))
 while ! apt apt-get -q check >"$log" 2>&1 </dev/null && grep -q '[Gg]et lock\|acquire the dpkg' "$log"; do
 	[ "$(date +%s)" -lt "$patience" ] || explain "apt is in use"
@@ -122,7 +128,7 @@ if [ -e "$policy" ] && [ "$(sed -n 2p "$policy")" != "$mark" ]; then
 	"$policy" mfsctl-test start >/dev/null 2>&1
 	[ $? -eq 101 ] || fail "$policy was not written by mfsctl and allows packages to start their daemons: move it away during the installation"
 else
-	# Written beside and moved: a power cut must not leave a policy that nobody knows.
+	# Write atomically: the next run would not recognise a policy that a power cut has truncated.
 	ours=1
 	printf '#!/bin/sh\n%s\nexit 101\n' "$mark" >"$policy.mfsctl" || fail "cannot write $policy: $(df -P -h "${policy%/*}" | tail -n 1)"
 	chmod 0755 "$policy.mfsctl"
@@ -142,7 +148,7 @@ if [ -n "$missing" ]; then
 fi
 # shellcheck disable=SC2086 # names
 set -- $wanted
-# What is installed may be newer, and need the others of its own release.
+# Drop the pin if it cannot be satisfied: newer installed packages may require their own release.
 if [ -n "$preferences" ] && ! apt apt-get -q -s install -- "$@" >/dev/null 2>&1 </dev/null; then
 	rm -f -- "$preferences"
 	preferences=
@@ -155,7 +161,7 @@ install() {
 		${only:+"$only"} install -- "$@" >"$log" 2>&1 </dev/null
 }
 
-# Lists that are old name packages that are gone, damaged ones lack some: read again, they may serve.
+# Stale lists name deleted packages, and damaged lists lack some, so refresh them and retry.
 if ! install "$@"; then
 	if [ -n "$read_anew" ] || grep -q '^dpkg: error\|^E: Sub-process\|No space left\|enough free space\|[Gg]et lock\|acquire the dpkg' "$log"; then
 		explain "apt-get install failed"
@@ -166,7 +172,7 @@ if ! install "$@"; then
 	install "$@" || explain "apt-get install failed, even after the package lists were updated"
 fi
 
-# The package enables the master at boot; takeover alone may start it.
+# The package enables mfsmaster at boot, but only the HA agent may start it.
 for name do
 	if [ "${name%%=*}" = moosefs-master ]; then
 		if [ -d /run/systemd/system ]; then

@@ -1,7 +1,8 @@
-# Written by mfsctl. Gives the metadata of a cluster that was built by hand a directory of their own, once, while no mfsmaster runs: it
-# stands before each start until the adoption is finished. Links first, so that at each moment one of both places is complete.
+# Written by mfsctl. Moves the metadata of an adopted cluster into their own directory, once. It
+# runs before each start of mfsmaster until the adoption is finished. Files are hard-linked before
+# their old names are removed, so one of the two directories is always complete.
 #
-# Behind examine.sh.
+# Requires examine.sh.
 #
 # usage: move FROM TO MOUNT_POINT
 set -eu
@@ -22,7 +23,7 @@ for file in "$from"/metadata* "$from"/changelog*; do
 done
 
 whole() { path_is -e "$1/metadata.mfs" || path_is -e "$1/metadata.mfs.back"; }
-# Whether TO has the very files of FROM already: an earlier run was cut off before it had removed the old names.
+# Succeeds if TO already has hard links to the metadata in FROM, as after an interrupted run.
 linked() {
 	for name in metadata.mfs metadata.mfs.back; do
 		# shellcheck disable=SC3013 # dash and bash have it
@@ -30,7 +31,7 @@ linked() {
 	done
 }
 
-# What FROM has counts, whatever lies in TO: mfsmaster worked there until now.
+# The metadata in FROM take precedence over those in TO, because mfsmaster used them last.
 if whole "$from" && ! linked; then
 	! path_is -e "$to" || rmdir "$to" 2>/dev/null || mv "$to" "$to.before-mfsctl.$(date +%s)"
 	rm -rf "$to.new"

@@ -1,20 +1,23 @@
-# Takes a takeover that was built by hand away from a master, so that mfsctl's can come, and puts it back when that is wanted. Each word
-# may be cut off anywhere and be run again. Behind examine.sh, replace.sh and first-checkpoint.sh.
+# Removes a hand-built failover setup from a master to make way for mfsctl's, and restores it on
+# request. Every command can be interrupted and run again. Requires examine.sh, replace.sh and
+# first-checkpoint.sh.
 #
-# usage: mfs-adopt.sh keep active|standby PATH...    keeps these files and the units' states, once; notes the present role
-#        mfs-adopt.sh release VIP PREFIX              ends keepalived; the virtual address stays where it is
-#        mfs-adopt.sh empty DIRECTORY                 moves what lies under an unmounted mount point to DIRECTORY.before-mfsctl
-#        mfs-adopt.sh single RESOURCE                 renames other files that define the resource too
-#        mfs-adopt.sh put PATH MODE                   writes standard input to a file of root and the group mfs
-#        mfs-adopt.sh undo RESOURCE MOUNT_POINT DATA_PATH [VIP]
-#                                                     everything as it was kept, but for metadata that are in DATA_PATH by now; with VIP
-#                                                     this master has to serve there then
-#        mfs-adopt.sh retry CFG                       on a chunkserver: it tries a master that is away every second, from now on
-#        mfs-adopt.sh retry_undo CFG                  as often as before
-#        mfs-adopt.sh left | clear                    whether there is, and removes, what would do harm after the move: old scripts, a
-#                                                     web monitor started by hand, what moved the metadata
-#        mfs-adopt.sh boot PATH...                    what /etc/rc.local mounts there it mounts by /etc/fstab from now on
-#        mfs-adopt.sh finish                          notes that nothing is left to do
+# usage: mfs-adopt.sh COMMAND ARGUMENT...
+#   keep active|standby PATH...  backs up the files and the unit states once, and records the role
+#   release VIP PREFIX           ends keepalived, and leaves the virtual IP in place
+#   empty DIRECTORY              empties an unmounted mount point into DIRECTORY.before-mfsctl
+#   single RESOURCE              renames other files that also define the DRBD resource
+#   put PATH MODE                writes standard input to a file owned by root:mfs
+#   undo RESOURCE MOUNT_POINT DATA_PATH [VIP]
+#                                restores the backup, but leaves moved metadata in DATA_PATH;
+#                                with VIP, it then waits until this master serves there
+#   retry CFG                    makes a chunkserver retry a lost master every second
+#   retry_undo CFG               restores the previous retry interval
+#   left                         succeeds if there is anything for `clear` to remove
+#   clear                        removes what would do harm after the switchover: old scripts,
+#                                a web monitor started by hand, and the metadata move script
+#   boot PATH...                 makes /etc/rc.local mount these paths through /etc/fstab
+#   finish                       records that the adoption is complete
 set -u
 PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
 export PATH LC_ALL
@@ -27,10 +30,10 @@ fail() {
 	exit 1
 }
 
-# edit FILE ARGUMENT...: changes a file as sed does.
+# edit FILE ARGUMENT...: edits a file atomically with sed.
 edit() { prepare "$1" && shift && sed "$@" "$into" >"$draft" && replace; }
 
-# note WORD: how far this master is; the last of each word's work.
+# note STATE: records this master's progress. It must be the last thing that a command does.
 note() { echo "$1" >"$kept/state.new" && sync && mv "$kept/state.new" "$kept/state" && sync; }
 
 keep() {
@@ -47,7 +50,7 @@ keep() {
 	: >"$kept/present"
 	for path; do
 		if path_is -e "$path"; then
-			# Of a link what it leads to: that is changed.
+			# For a symbolic link, back up its target, which is what gets changed.
 			{
 				mkdir -p "$kept/files${path%/*}" && cp -a "$path" "$kept/files${path%/*}/" &&
 					find "$path" -type l -xtype f -exec sh -c 'cp -pL --remove-destination "$2" "$1$2"' sh "$kept/files" {} \; &&
@@ -67,10 +70,11 @@ keep() {
 	note "$role"
 }
 
-# here VIP: INTERFACE ADDRESS/PREFIX of each time that this node has it.
+# here VIP: prints `INTERFACE ADDRESS/PREFIX` for each assignment of the address on this node.
 here() { ip -o -4 addr show | awk -v vip="$1/" 'index($4, vip) == 1 { print $2, $4 }'; }
 
-# only_address INTERFACE ADDRESS/PREFIX: there, and with no other prefix. Those go after it, so that the address is never away.
+# only_address INTERFACE ADDRESS/PREFIX: assigns the address with this prefix only. Other prefixes
+# are removed afterwards, so that the address stays reachable.
 only_address() {
 	here "${2%/*}" | grep -qxF "$1 $2" || ip addr add "$2" dev "$1" || fail "$2 cannot be added to $1"
 	here "${2%/*}" | while read -r device address; do
@@ -79,14 +83,14 @@ only_address() {
 	here "${2%/*}" | grep -qxF "$1 $2" || ip addr add "$2" dev "$1" || fail "$2 is gone from $1"
 }
 
-# belongs PID UNIT: whether the process would end with that unit. systemd goes by its own hierarchy alone; in those of the controllers of
-# cgroup v1 the process stays.
+# belongs PID UNIT: succeeds if stopping the unit would end the process. Only systemd's own cgroup
+# hierarchy counts: a moved process stays in the unit's groups of the cgroup v1 controllers.
 belongs() { grep -qsE "^(0:|[0-9]+:name=systemd):.*$2" "/proc/$1/cgroup"; }
 
-# It is killed, not stopped: its end would take the address away, and call scripts. All of it is halted first, because its processes
-# tell each other of their end.
+# Kills keepalived, because a clean stop would remove the virtual IP and run the notify scripts. All
+# its processes are suspended first, so that none reacts to the death of another.
 end_keepalived() {
-	# A mfsmaster that a script of keepalived started belongs to its unit, and would end with it.
+	# An mfsmaster started by a notify script would end with keepalived's unit, so move it out.
 	for pid in $(pidof mfsmaster); do
 		belongs "$pid" keepalived || continue
 		for group in /sys/fs/cgroup/systemd /sys/fs/cgroup/unified /sys/fs/cgroup; do
@@ -109,11 +113,11 @@ release() {
 	before=$(here "$vip" | head -n 1)
 	[ -z "$before" ] || path_is -s "$kept/address" || echo "$before" >"$kept/address"
 	end_keepalived
-	# With the prefix that mfsctl's takeover removes it by.
+	# Use the prefix with which the HA agent will remove the address.
 	[ -z "$before" ] || only_address "${before%% *}" "$vip/$prefix"
 }
 
-# pour FROM TO: everything in it, nothing over what is there.
+# pour FROM TO: moves all entries of FROM into TO without overwriting. Fails if any are left.
 pour() {
 	! has_entries "$1" || find "$1" -mindepth 1 -maxdepth 1 -exec mv -n -t "$2" {} + || return
 	! has_entries "$1"
@@ -132,7 +136,8 @@ single() {
 	done
 }
 
-# own_program WORD...: the first that is a program of people's own; of `/bin/bash SCRIPT ARGUMENT` the script.
+# own_program WORD...: prints the first word that is the path of a file outside the system's program
+# directories. For `/bin/bash SCRIPT ARGUMENT` that is SCRIPT.
 own_program() {
 	for word; do
 		case $word in /*) ;; *) continue ;; esac
@@ -142,7 +147,7 @@ own_program() {
 	return 1
 }
 
-# demoting: the scripts that keepalived calls as BACKUP.
+# demoting: prints the scripts that keepalived runs when it enters the BACKUP or FAULT state.
 as_backup='[[:space:]]*notify(_backup|_fault)?[[:space:]]+'
 demoting() {
 	find /etc/keepalived -name '*.conf' -exec sed -nE "s/^$as_backup([^#!]*).*/\\2/p" {} + | tr -d "\"'" | while read -r line; do
@@ -151,12 +156,14 @@ demoting() {
 	done
 }
 
-# wrap: `notify_backup "/bin/systemctl stop ..."` comes into a script, which can be held back. It stays there: a reload could demote.
+# wrap: moves inline commands such as `notify_backup "/bin/systemctl stop ..."` into scripts, which
+# `mute` can disable. This is not reverted, because reloading keepalived could demote the node.
 wrap() {
 	find /etc/keepalived -name '*.conf' | while read -r conf; do
 		grep -nE "^$as_backup" "$conf" | while IFS=: read -r at line; do
 			call=$(printf '%s\n' "$line" | sed -nE "s/^$as_backup(\"([^\"]*)\"|([^\"[:space:]]+)).*/\\3\\4/p")
-			# keepalived 1.2 runs nothing without a full path, and is not to begin with it.
+			# keepalived 1.2 ignores commands without an absolute path. Wrapping would activate
+			# them.
 			case $call in /*) ;; '') continue ;; *) ! keepalived -v 2>&1 | grep -q ' v1\.2' || continue ;; esac
 			# shellcheck disable=SC2086  # several words
 			! own_program $call >/dev/null || continue
@@ -169,10 +176,10 @@ wrap() {
 	done || fail 'what keepalived calls cannot be written into scripts in /etc/keepalived'
 }
 
-# keepalived begins as BACKUP, also where mfsmaster serves: what it calls then would stop that. Until it is elected these programs do
-# nothing.
+# Replaces the notify scripts with empty ones until `unmute`. keepalived always starts as BACKUP,
+# and the scripts for that state would stop a serving mfsmaster.
 mute() {
-	# Nor what it calls when it is elected, where that would start a mfsmaster anew that serves.
+	# If mfsmaster is running, disable notify_master too, which could restart it.
 	! pidof mfsmaster >/dev/null || as_backup='[[:space:]]*notify(_backup|_fault|_master)?[[:space:]]+'
 	wrap
 	demoting | while read -r path; do
@@ -189,7 +196,7 @@ unmute() {
 	rm -rf "$kept/muted"
 }
 
-# serves VIP: within half a minute, which a script of keepalived may need.
+# serves VIP: waits until mfsmaster runs and this node has VIP. A notify script may need 30 s.
 serves() {
 	tries=0
 	until pidof mfsmaster >/dev/null && [ -n "$(here "$1")" ]; do
@@ -203,7 +210,7 @@ undo() {
 	resource=$1 mount_point=$2 data=$3 vip=${4:-}
 	path_is -s "$kept/state" || return 0
 	if path_is -x /usr/local/sbin/mfs-ha && path_is -e /etc/mfs-ha.conf; then
-		# While it is paused, the end of its keepalived moves nothing.
+		# Pause automatic failover, so that ending keepalived does not move the service.
 		/usr/local/sbin/mfs-ha hold 600 'the adoption is undone' || fail 'automatic failover cannot be paused'
 		end_keepalived
 		# Not `disable --now`: systemd of CentOS 7.3 stops only what was enabled.
@@ -218,7 +225,7 @@ undo() {
 		rm -f "$path.mfsctl-previous"
 		! path_is -f "$path" || rm -f "$path"
 	done <"$kept/absent"
-	# Each by itself: a copy of the whole tree would give / the mode of the directory it lies in.
+	# Restore each path separately: copying the whole tree would give / the backup directory's mode.
 	while read -r path; do
 		if path_is -d "$kept/files$path"; then
 			find "$path" -name '*.mfsctl-previous' -exec rm -f {} +
@@ -229,7 +236,7 @@ undo() {
 			cp -a "$kept/files$path" "$path"
 		fi || fail "$path cannot be put back: a copy is in $kept/files"
 	done <"$kept/present"
-	# A move that was rolled back has given them a directory of their own.
+	# A switchover that was rolled back may have moved the metadata into their own directory.
 	! path_is -f "$master_cfg" || [ "$data" = "$mount_point" ] || edit "$master_cfg" -E \
 		"s|^([[:space:]]*DATA_PATH[[:space:]]*=[[:space:]]*)$mount_point/*([[:space:]]*(#.*)?)\$|\1$data\2|" ||
 		fail "$master_cfg cannot be changed: set DATA_PATH = $data there"
@@ -254,7 +261,7 @@ undo() {
 			systemctl -q disable "drbd@$resource.target" "drbd-lvchange@$resource.service" 2>/dev/null
 		[ "$unit=$active" != keepalived=active ] || systemctl start keepalived || fail 'the old keepalived does not start'
 	done <"$kept/units"
-	# Whoever serves must be elected before the other one's keepalived begins: that takes four adverts.
+	# Wait four adverts, so that the serving master is elected before its peer's keepalived starts.
 	if mountpoint -q "$mount_point"; then
 		interval=$(sed -n 's/^[[:space:]]*advert_int[[:space:]]*\([0-9]*\).*/\1/p' /etc/keepalived/keepalived.conf | head -n 1)
 		sleep $((${interval:-1} * 4 + 1))
@@ -262,7 +269,8 @@ undo() {
 	unmute
 	[ -z "$vip" ] || serves "$vip"
 	rm -rf /run/mfs-ha /var/lib/mfs-ha /var/lib/mfsctl/pending
-	# The copies go once a power cut takes nothing of what came back, and the note of them first: half of them are none.
+	# Flush the restored files before deleting the backup. Delete the state file first, so that a
+	# partly deleted backup is never used.
 	sync
 	rm -f "$kept/state" && rm -rf "$kept"
 }
@@ -271,7 +279,7 @@ put() {
 	{ (umask 077 && mkdir -p "${1%/*}") && prepare "$1" && cat >"$draft" && replace "$2" root:mfs; } || fail "$1 cannot be written"
 }
 
-# Its own file stays as it is, but for the one setting: the rest of it may need a restart.
+# Change only this one setting of the chunkserver, because others may need a restart.
 retry_mark='# For the move by mfsctl:'
 reload_chunkserver() { for pid in $(pidof mfschunkserver); do kill -HUP "$pid"; done; }
 retry() {
@@ -287,7 +295,7 @@ retry_undo() {
 	reload_chunkserver
 }
 
-# The scripts that promote or demote, as far as there is a copy of them.
+# Prints the old promotion and demotion scripts that have a backup.
 old_scripts() {
 	for file in /etc/keepalived/* /etc/keepalived/*/*; do
 		if path_is -f "$file" && path_is -e "$kept/files$file" && file_matches "$file" drbdadm; then echo "$file"; fi
@@ -298,7 +306,8 @@ monitors() {
 		belongs "$pid" moosefs-cgiserv || echo "$pid"
 	done
 }
-# A failure of `left` would skip `clear`. So it succeeds if it cannot tell, and `clear` then reports the error.
+# A failure of `left` would skip `clear`. So it succeeds if it cannot tell, and `clear` then reports
+# the error.
 left() {
 	trap 'exit 0' USR1
 	[ -n "$(old_scripts)$(monitors)" ] || path_is -e "$drop_in" || path_is -e "$master_cfg.adopted"
@@ -306,12 +315,14 @@ left() {
 clear() {
 	old_scripts | while read -r file; do rm -f "$file"; done
 	monitors | while read -r pid; do kill "$pid"; done
-	# The old master's next start must find the metadata where they are now, before its mover goes.
+	# Install the configuration with the new DATA_PATH before removing the move script, so that the
+	# old master finds the metadata at its next start.
 	! path_is -e "$master_cfg.adopted" || mv -f "$master_cfg.adopted" "$master_cfg" || exit
 	! path_is -e "$drop_in" || { rm -f "$drop_in" "$kept/move" && systemctl daemon-reload; }
 }
 
-# `true` keeps an `if` around the mount whole, and what follows there still waits for it.
+# Replaces `mfsmount` with `true $(systemctl start PATH)`. `true` ignores the old arguments and
+# keeps a surrounding `if` valid, and later commands still wait for the mount.
 boot() {
 	for file in /etc/rc.local /etc/rc.d/rc.local; do
 		file_matches "$file" mfsmount || continue
@@ -319,7 +330,7 @@ boot() {
 		chmod o-rwx "$file" || exit
 		for path; do
 			mounts="mfsmount\\([^#;&|]*[[:space:]]\\([\"']*\\)$path/*\\2\\([[:space:];&|)\"']\\|\$\\)\\)"
-			# A command may go on in the next line.
+			# Join continuation lines first.
 			edit "$file" -e ':next' -e '/^[^#]*mfsmount[^#]*\\$/{N;s/\\\n//;b next' -e '}' \
 				-e "/^[^#]*mfsmount/s,[^[:space:];&|(\"']*$mounts,true \$(systemctl start $path)\\1,g" || exit
 		done

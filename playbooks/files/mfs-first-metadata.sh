@@ -1,11 +1,13 @@
 #!/bin/sh
-# Gives a new cluster its first saved metadata: an empty file system, started once and stopped cleanly,
-# so that what is served later can be downloaded by metaloggers. May be cut off anywhere and run again.
+# Creates the first metadata file of a new cluster, which metaloggers need for their download. It
+# starts mfsmaster on an empty file system and stops it cleanly. It can be interrupted and run
+# again.
 #
 # usage: mfs-first-metadata.sh MOUNT_POINT DATA_PATH CONFIG PORT_IN_HEX
 set -eu
 mount=$1 data=$2 config=$3 port=$4
-# Present from before the first file is made until saved metadata was seen: only under it are half-made states ours.
+# This marker exists from before the first write until the metadata are saved. Existing files count
+# as this script's unfinished work only while it exists.
 begun=$data/.mfsctl-first-metadata
 
 fail() {
@@ -43,7 +45,7 @@ if ! saved; then
         if [ -e "$data/metadata.mfs.back" ]; then
             how=-a
         else
-            # In $data, the user mfs could put a link in the place of the draft.
+            # Stage the file outside $data, where the user mfs could replace it with a link.
             draft=$mount/.metadata.mfs.mfsctl
             printf 'MFSM NEW' >"$draft"
             chown mfs:mfs "$draft"

@@ -1,16 +1,19 @@
-# Mounts a mount point as /etc/fstab says, again when it is mounted already, and sees it answer. Behind mfs-mounted.sh.
+# Mounts or remounts a mount point from /etc/fstab, and waits until it responds. Requires
+# mfs-mounted.sh. systemd must have read the current /etc/fstab.
 #
-# usage: mfs-mount.sh MOUNT_POINT UNIT SECONDS [MARK]       (systemd knows the unit: it has read the present /etc/fstab)
-#   MARK: a file that is made before a mount is taken away; whoever gave it removes it once the mount is back
+# usage: mfs-mount.sh MOUNT_POINT UNIT SECONDS [MARK]
+#   MARK: a marker file to create before unmounting; the caller removes it after the remount
 unit=$2 limit=$3 mark=${4:-}
 
-# Through systemd where it runs: the client's process then belongs to the mount, not to this login session.
+# Mounts through systemd if it runs, so that mfsmount belongs to the unit, not to this login
+# session.
 mount_it() {
     if [ ! -d /run/systemd/system ]; then
         timeout -k 5 "$limit" mount "$path"
         return
     fi
-    # Where mounts change often, systemd 248 to 251 learns up to a second later that this one is gone: it starts nothing then, and exits 0.
+    # If mounts change often, systemd 248 to 251 notices an unmount up to a second late. Until then
+    # `start` succeeds without mounting anything.
     for _ in 1 2 3 4 5; do
         timeout -k 5 "$limit" systemctl start "$unit" || break
         ! mounted || return 0
@@ -20,9 +23,11 @@ mount_it() {
     return 1
 }
 
-# Where its file system stays when this mount goes: bind mounts, and containers that were given it. They would go on with the old options,
-# and be cut off with the old password. What other namespaces have at the same place of the same file system goes with it, or is private:
-# then it is mostly a view of the whole machine, as monitoring has, which must keep nobody from a change.
+# Prints the bind mounts and containers that would keep the file system after an unmount. They would
+# keep the old options, and lose access with the old password.
+#
+# Mounts at the same place in other namespaces are ignored. Either the unmount propagates to them,
+# or they are private views of the whole machine, as for monitoring, which must not block a change.
 stays_at() {
     {
         sed 's|^|bind |' /proc/self/mountinfo
@@ -59,12 +64,12 @@ mkdir -p "$path"
 [ -c /dev/fuse ] || modprobe fuse
 mount_it || exit 1
 began=$(date +%s)
-# mfsmount tells the size, of nothing, even where the master refuses it; only what is in there gives an error.
+# statfs succeeds even if the master refuses the client. Only access to the content fails.
 until answers && df "$path" 2>/dev/null; do
     if [ $(($(date +%s) - began)) -ge "$limit" ]; then
         said=$(journalctl -q --no-pager --since=-2min 2>/dev/null | grep mfsmount | grep -v "can't stat my mountpoint" | tail -n 3)
         case $said in
-        # Only clients that are too old for erasure coding hear this from a master (mfsmaster/matoclserv.c).
+        # Only clients too old for erasure coding get this error (mfsmaster/matoclserv.c).
         *'register error: Operation not permitted'*)
             echo "$path does not answer: the master refuses clients older than MooseFS 4.26, as its file system has erasure coding." >&2
             echo "Upgrade moosefs-client here. Or write RESTRICT_INCOMPATIBLE_CLIENT_VERSIONS: 0 under moosefs.master in the inventory" \

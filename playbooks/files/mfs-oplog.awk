@@ -1,15 +1,16 @@
-# Sums up one second of a mount's .oplog: user, number, bytes, operation, some of the inodes, process. What it does not read at once
-# mfsmount keeps, so five looks are enough. Processes may be gone soon: each is looked up when it is first seen.
+# Summarises one second of the .oplog of a mount. Columns: user, count, bytes, operation, sample of
+# inodes, process name. mfsmount buffers unread entries, so five reads a second are enough. A
+# process may exit soon, so its name is looked up when it first appears.
 /^#/ { exit }
 $3 !~ /^uid:/ { next }
 {
   split($2, t, ":"); now = t[1] * 3600 + t[2] * 60 + t[3]
   if (begin == "") { begin = now; wake = now }
-  # Also at midnight.
+  # Stop after one second, or when the time wraps at midnight.
   if (now < begin || now >= begin + 1) { exit }
   span = now - begin
   operation = substr($6, 5); inode = substr($7, 2) + 0
-  # Not mfsmount's own files, and nothing that it answers by itself.
+  # Skip the special files of mfsmount, and operations that do not reach the master.
   if (inode > 0 && inode < 2147483632 && operation !~ /^(release|flush)/ && !/ \((using |cached |internal )/) {
     pid = substr($5, 5); uid = substr($3, 5)
     if (!(pid in name)) { name[pid] = ""; file = "/proc/" pid "/comm"; getline name[pid] < file; close(file) }

@@ -1,12 +1,14 @@
 #!/bin/sh
-# Written by mfsctl. Runs before the chunkserver starts, and closes each data directory whose file system is not mounted. The
-# chunkserver cannot lock such a directory, so it starts without it instead of filling the file system below.
+# Written by mfsctl. Runs before the chunkserver starts, and closes each data directory whose file
+# system is not mounted. The chunkserver cannot lock such a directory, so it starts without it
+# instead of filling the file system below.
 # $1 lists each data directory with the mount point that it belongs on.
 [ -e "$1" ] || exit 0
 
 is_mounted() { grep -qF " $1 " /proc/mounts; }
 
-# Succeeds if the working directory only stands in for the data directory, which belongs on the mount point $1.
+# Succeeds if the working directory only stands in for the data directory, which belongs on the
+# mount point $1.
 is_stand_in() {
   current=$PWD
   until [ -z "$current" ] || is_mounted "$current"; do current=${current%/*}; done
@@ -21,7 +23,7 @@ is_mounted /proc || { echo "cannot read /proc/mounts" >&2; exit 1; }
 while read -r directory mount; do
   case $directory in /*) ;; *) continue ;; esac
   [ "$directory" = "$mount" ] && is_mounted "$mount" && continue
-  # Through the working directory, a file system that is mounted at this very moment is not changed.
+  # Work on `.`, so that a file system that gets mounted here meanwhile is not changed.
   cd -P "$directory" 2>/dev/null || continue
   is_stand_in "$mount" || continue
   echo "$directory is not mounted: the chunkserver starts without it" >&2

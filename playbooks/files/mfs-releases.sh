@@ -1,9 +1,10 @@
-# Tells (behind apt-lists.sh) which MooseFS packages a host has, which versions its repositories offer, which are held back,
-# and whether each daemon runs the program that is installed: after an upgrade the old one runs on until it is restarted.
+# Prints a host's installed, available and held MooseFS packages, and whether each daemon runs the
+# installed binary: after an upgrade, the old one runs until a restart. Requires apt-lists.sh.
 #
 # usage: mfs-releases.sh apt-get|yum|dnf SOURCES|- refresh|- [LIST]
-#   SOURCES: the only list of sources apt may use;  refresh: read the repositories again first
-#   LIST: what mfsctl's own list of sources is going to say: asked in place of the present one, which stays
+#   SOURCES: the only sources list that apt may use
+#   refresh: refresh the package lists first
+#   LIST: the planned content of mfsctl's sources list, to query without changing the current file
 export LC_ALL=C
 tool=$1 sources=$2 refresh=$3
 
@@ -16,7 +17,8 @@ apt-get)
         trap 'rm -rf -- "$parts"' EXIT
         cp -- "$there"/*.list "$there"/*.sources "$parts" 2>/dev/null
         printf '%s\n' "$4" >"$parts/mfsctl-moosefs.list"
-        # The host's own `apt-get update`, which many run daily, removes what was read of a source that is not set up yet.
+        # The host's daily `apt-get update` deletes the lists of a source that is not configured
+        # yet.
         known=$(sources=$parts/mfsctl-moosefs.list && parts='' && apt apt-cache madison moosefs-client 2>/dev/null)
         [ -n "$known" ] || refresh=refresh
     fi
@@ -25,7 +27,7 @@ apt-get)
         said=$(fresh_lists 2>&1)
         printf '%s\n' "$said" | sed -n 's/^\(Err:\|[EW]: \)/trouble|\1/p' | head -n 3
     fi
-    # One whose installation was cut short counts in the version that it had before: it is still to be upgraded.
+    # Report a half-installed package with its previous version, because it still needs the upgrade.
     dpkg-query -W -f '${Package}|${Version}|${Config-Version}|${Status}\n' 'moosefs-*' 2>/dev/null | awk -F '[| ]' '
         $6 ~ /^(config-files|not-installed)$/ { next }
         { version = $6 ~ /^(installed|triggers-)/ ? $2 : $3 }
@@ -37,9 +39,9 @@ apt-get)
 *)
     [ "$refresh" != refresh ] || "$tool" -q clean expire-cache >/dev/null 2>&1 </dev/null
     names=$(rpm -qa --qf '%{NAME}\n' 'moosefs-*')
-    # What the host keeps from every update, by name or pattern.
+    # The names and patterns that the host excludes from updates.
     excluded=$(sed -n 's/,/ /g; s/^exclude\(pkgs\)\{0,1\}[[:blank:]]*=//p' /etc/yum.conf /etc/dnf/dnf.conf 2>/dev/null)
-    # What yum 3 has alone, and what dnf 5 has alone.
+    # yum 3 and dnf 5 spell these options differently.
     all=--setopt=disable_excludes=main available=--available
     [ "$tool" != yum ] || all=--disableexcludes=main available=available
     unlocked='' unexcluded=''
@@ -47,9 +49,9 @@ apt-get)
     for name in $names; do
         held=
         grep -qsE "^[^#!]*(^|:)$name-[0-9]" /etc/dnf/plugins/versionlock.list /etc/yum/pluginconf.d/versionlock.list && held=held
-        # Its plugin hides every version but the one that is locked.
+        # The versionlock plugin hides all versions except the locked one.
         [ -z "$held" ] || unlocked=--disableplugin=versionlock
-        # dnf 5 has a file of its own, and lists them all.
+        # dnf 5 keeps its locks in another file, and does not hide other versions.
         ! grep -qsE "^name *= *[\"']${name}[\"']" /etc/dnf/versionlock.toml || held=held
         for pattern in $excluded; do
             # shellcheck disable=SC2254 # a pattern
@@ -63,15 +65,15 @@ apt-get)
         # shellcheck disable=SC2086 # words
         "$tool" -q $unlocked $unexcluded $cached list --showduplicates $available $names moosefs-gui </dev/null
     }
-    # `none` is no tool: nothing offered is asked for.
+    # The tool `none` skips the query for available versions.
     if [ -n "$names" ] && [ "$tool" != none ]; then
-        # One repository that cannot be read, and yum tells of none: then what it read of them before counts.
+        # yum lists nothing if one repository is unreadable, so fall back to its cache.
         if ! said=$(offered 2>&1); then
             why=$(printf '%s\n' "$said" | sed -e '/^[[:blank:]]*$/d' -e 's|://[^/@]*@|://|g' | tail -n 1)
             case $why in
             *'o matching '[Pp]ackages*) said= ;;
             *)
-                # CentOS 7's lists of mirrors are gone; its packages are served from archives.
+                # CentOS 7's mirror lists no longer exist; its packages are served from archives.
                 [ "$why" = "${why#*valid baseurl}" ] ||
                     why="$why; set repositories.base_url in the inventory, then \`mfsctl provision --only repositories\`"
                 echo "trouble|$why"
@@ -80,7 +82,7 @@ apt-get)
                 ;;
             esac
         fi
-        # Word by word: a row wider than 80 columns is broken into lines.
+        # Parse by words, because rows wrap at 80 columns.
         printf '%s\n' "$said" | tr -s ' ' '\n' |
             awk 'name ~ /^moosefs-/ && /^[0-9].*-/ && sub(/\.[^.]*$/, "", name) { sub(/^[0-9]+:/, ""); print "offer|" name "|" $0 } { name = $0 }'
     fi
@@ -98,7 +100,8 @@ for process in /proc/[0-9]*; do
     program=$(readlink "$process/exe") || continue
     running=$(stat -L -c %d:%i "$process/exe") installed=$(stat -L -c %d:%i "${program% (deleted)}")
     if [ "$running" = "$installed" ]; then current=current; else current=old; fi
-    # "mfsmount /mnt/mfs -o ...", later "mfsmount (mounted on: /mnt/mfs)"; its password, which may stand there too, stays on the host.
+    # The command line is "mfsmount /mnt/mfs -o ...", later "mfsmount (mounted on: /mnt/mfs)". Print
+    # only its paths, because it may contain a password.
     paths=
     [ "$name" != mfsmount ] || paths=$(tr '\0 )|' '\n' <"$process/cmdline" | grep '^/' | tr '\n' ' ')
     echo "process|$name|${process#/proc/}|$current|$paths"

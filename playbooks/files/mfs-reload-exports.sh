@@ -1,13 +1,16 @@
-# Has a mfsmaster before 3.0.99 read changed exports. It has forgotten which folder clients have that reconnected, as all do after a
-# takeover: where an export lets them see the trash, it would take them for clients of the trash, and they would find no file any more.
-# So it reads the exports without those of the trash first. That cuts these clients off, and they register again, with their folder
-# (mfsmaster/matoclserv.c, `matoclserv_reload_sessions`).
+# Reloads the exports of an mfsmaster older than 3.0.99. Requires replace.sh.
 #
-# usage: mfs-reload-exports.sh EXPORTS_CFG RELOAD...       (behind replace.sh)
+# These versions forget the directory of a client that has reconnected, as all do after a failover.
+# If an export gives such a client access to the trash, a reload turns it into a trash client that
+# sees no files. So the exports are first loaded without the trash entries. That disconnects these
+# clients, and they register again with their directory (mfsmaster/matoclserv.c,
+# `matoclserv_reload_sessions`).
+#
+# usage: mfs-reload-exports.sh EXPORTS_CFG RELOAD...
 exports=$1
 shift
 
-# At once: mfsmaster may be reading it.
+# Replaces the exports atomically, because mfsmaster may be reading them.
 put() { prepare "$exports" && printf %s "$1" >"$draft" && replace; }
 
 whole=$(cat "$exports" && echo .) || exit 1
@@ -16,7 +19,8 @@ trap 'put "$whole"' EXIT
 trap 'exit 130' HUP INT TERM
 put "$(printf %s "$whole" | grep -vE '^[^#[:blank:]]+[[:blank:]]+\.([[:blank:]]|$)')" || exit 1
 "$@" || exit 1
-# Read since it was written: now it has it. Where the file system does not keep when files are read, 5 s must do.
+# Wait until the access time shows that mfsmaster has read the file. Continue after 5 s, because the
+# file system may not record access times.
 tries=0
 until [ -n "$(find "$exports" -anewer "$exports")" ] || [ "$tries" -ge 50 ]; do
     sleep 0.1

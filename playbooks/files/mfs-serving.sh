@@ -1,8 +1,10 @@
 #!/bin/sh
-# Asks mfs-ha whether a master serves. While none does: which one is about to, or why none is. Every release of mfs-ha answers this.
+# Checks whether a master serves. If none does, prints which one is starting, or why none is. It
+# works with every release of mfs-ha.
 #
-# usage: mfs-serving.sh wait-serving SECONDS (anywhere), or await serving SECONDS (here)
-# exit status: 0 yes; 1 one is about to; 3 this one never will; 4 none is about to
+# usage: mfs-serving.sh wait-serving SECONDS     (either master)
+#        mfs-serving.sh await serving SECONDS    (this master)
+# exit status: 0 serving; 1 a master is starting; 3 this master will not serve; 4 none is starting
 ha=/usr/local/sbin/mfs-ha
 why=$("$ha" "$@" 2>&1)
 end=$?
@@ -14,7 +16,8 @@ coming() {
     echo "$1"
     exit 1
 }
-# A master has the virtual address before it loads its metadata: its closed port refuses. Where nobody has the address, nobody answers.
+# Succeeds if a host has the virtual IP. A master that is still loading its metadata refuses the
+# connection, whereas an unassigned address does not reply.
 address_used() (
     # shellcheck source=/dev/null
     . /etc/mfs-ha.conf
@@ -29,7 +32,7 @@ if [ "$end" -ne 3 ]; then
     end=4
     node=$(value node)
     busy=$([ ! -e /run/mfs-ha/busy ] || echo busy)
-    # A cut of the network takes the address away meanwhile: it comes back when mfsmaster listens.
+    # A network outage during the start removes the virtual IP until mfsmaster listens.
     case $(value vip)=$(value master)=$(value listening)=$busy in
     *=activating=*) coming "$node checks the metadata" ;;
     yes=active=* | no=active=no=*) coming "$node loads the metadata" ;;
@@ -42,7 +45,7 @@ if [ "$end" -ne 3 ]; then
     why="no master is active yet; $node: ${why:-healthy, requested role $(value wish)}"
 fi
 printf '%s\n' "$why"
-# What mfsmaster itself said.
+# Add the last log lines of mfsmaster if the reason concerns it.
 case $why in
 *moosefs-master*) journalctl -q --no-pager -o cat -n 5 _SYSTEMD_UNIT=moosefs-master.service 2>/dev/null ;;
 esac

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Stops a unit and sees that no process of that name is left.
+# Stops a unit, and verifies that no process named PROCESS is left.
 #
 # usage: mfs-stop-unit.sh UNIT PROCESS [MARK]
 #
-# MARK is a file that is made first. It tells later runs that the unit is to run again.
+# MARK is a marker file to create first. It tells later runs to start the unit again.
 if [ -n "$3" ]; then (umask 077 && mkdir -p "${3%/*}" && touch "$3"); fi
 systemctl stop "$1" || exit 1
 tries=0

@@ -1,7 +1,9 @@
 #!/bin/sh
-# Stops a MooseFS daemon so that nothing of it is left: asked first, then told, then killed; each said aloud, on
-# standard output after "!". What counts is the unit's own process and whoever holds the daemon's locks (fcntl locks:
-# a lock file that nobody holds is harmless). Another instance on the same machine, with other directories, is let alone.
+# Stops a MooseFS daemon, escalating from `systemctl stop` to SIGTERM and SIGKILL. Each signal is
+# reported on standard output, prefixed with "!".
+#
+# It stops the unit's main process and any instance that holds an fcntl lock on a LOCK_FILE. An
+# unlocked file is harmless. Instances that use other directories are left running.
 #
 # usage: mfs-stop.sh UNIT PROGRAM SECONDS LOCK_FILE...
 unit=$1 program=$2 limit=$3
@@ -11,12 +13,13 @@ say() {
     echo "! $*"
 }
 
-# One look: a zombie may be gone before a second one.
+# Succeeds if process $1 exists and is no zombie. One read checks both, which avoids a race.
 alive() {
     grep -qs '^[0-9]* (.*) [^ZX] ' "/proc/$1/stat"
 }
 
-# Processes that hold one of the locks: "PID FILE". The device in /proc/locks is major:minor, hexadecimal.
+# Processes that hold one of the locks: "PID FILE". The device in /proc/locks is major:minor,
+# hexadecimal.
 holders() {
     for file; do
         id=$(stat -c '%D %i' -- "$file" 2>/dev/null) || continue
@@ -26,14 +29,14 @@ holders() {
     done
 }
 
-# Ends one process: TERM, so many seconds, KILL, thirty seconds.
+# end PID DESCRIPTION SECONDS: sends SIGTERM, then SIGKILL after SECONDS, and fails 30 s later.
 end() {
     pid=$1 what=$2 grace=$3
     alive "$pid" || return 0
     state=$(sed -n 's/^[0-9]* (.*) \(.\).*/\1/p' "/proc/$pid/stat" 2>/dev/null)
     say "$what (state $state): sent TERM"
     kill -TERM "$pid" 2>/dev/null
-    # One that is only suspended must go on to see it; it does not lose anything by that.
+    # A suspended process handles the signal only once it is resumed, which loses no data.
     waited=0
     while alive "$pid" && [ $waited -lt "$grace" ]; do sleep 1; waited=$((waited + 1)); done
     alive "$pid" || return 0
@@ -62,20 +65,21 @@ if [ "${main:-0}" -gt 0 ] && alive "$main"; then
     end "$main" "process $main of $unit$lock still runs $waited s after the stop request" 10
 fi
 holders "$@" | while read -r pid file; do
-    # One that ended meanwhile holds nothing.
+    # Skip a process that has exited meanwhile.
     name=$(cat "/proc/$pid/comm" 2>/dev/null) || continue
     if [ "$name" != "$program" ]; then
         echo "$file is locked by process $pid, $name, which is not $program: not stopped" >&2
         exit 1
     fi
-    # Nobody has asked this one yet. A chunkserver that is killed must read all its disks when it starts again.
+    # This process has had no stop request yet, so it gets the remaining time. A killed chunkserver
+    # must scan all its disks at the next start.
     left=$((deadline - $(date +%s)))
     end "$pid" "a second $program, process $pid, which was not started by $unit, has locked $file" $((left > 10 ? left : 10))
 done || exit 1
-# systemd has seen the end, and nothing starts it again by itself.
+# Wait until systemd has noticed the exit and is not restarting the unit.
 waited=0
 while :; do
-    # `unknown` is what the systemd of EL7 calls one that has ended and is not enabled.
+    # systemd on EL7 reports a stopped, disabled unit as `unknown`.
     case $(systemctl is-active "$unit") in
     inactive | failed | unknown) break ;;
     esac

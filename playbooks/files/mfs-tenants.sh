@@ -1,11 +1,9 @@
 #!/bin/sh
-# Makes tenants' directories, or removes one with all that is in it, through a mount of the whole file system that
-# only root can reach and that is gone afterwards. Standard input: the options file of that mount (it may hold a password).
+# Creates tenants' directories, or deletes one recursively, through a temporary root-only mount of
+# the whole file system. Standard input is the options file of that mount, which may hold a
+# password.
 #
-# usage: mfs-tenants.sh MASTER PORT [FOLDER MODE OWNER GOAL TRASHTIME QUOTA]...     (MODE and what follows may be empty)
-#        mfs-tenants.sh MASTER PORT --delete FOLDER
-#   MODE: without one, a folder that is there keeps its own, and a new one gets 0770
-#   GOAL: a number of copies, or `class NAME`
+# usage: mfs-tenants.sh MASTER PORT [FOLDER MODE OWNER GOAL TRASHTIME QUOTA]...     (MODE and what follows may be empty)        mfs-tenants.sh MASTER PORT --delete FOLDER   MODE: without one, a folder that is there keeps its own, and a new one gets 0770   GOAL: a number of copies, or `class NAME`
 set -eu
 master=$1 port=$2
 shift 2
@@ -20,7 +18,8 @@ leave() {
     rmdir "$root" "$private" 2>/dev/null || :
 }
 
-# What is set is asked for again: mfsset… say little, and an export may forbid it.
+# is SETTING ACTUAL EXPECTED: fails unless a setting took effect. The mfsset* tools report few
+# errors, and an export may forbid the change.
 is() {
     [ "$2" = "$3" ] && return
     echo "$folder: $1 is ${2:-not known} instead of $3 after it was set" >&2
@@ -31,18 +30,19 @@ hard_size() {
     mfsgetquota -n "$1" | awk -F'|' '$1 ~ /^ *size *$/ { value = NF >= 7 ? $5 : $4; gsub(/ /, "", value); print value }'
 }
 
-# get TOOL OTHER FOLDER: what the first of these tools that is there says of the folder. 3.0 puts the names of classes in quotes.
+# get TOOL FALLBACK FOLDER: prints the value that TOOL, or FALLBACK if TOOL is missing, reports for
+# the directory. It strips the quotes that MooseFS 3.0 puts around class names.
 get() {
     "$(command -v "$1" || echo "$2")" "$3" | sed -n 's/.*: //p' | sed "s/^'\(.*\)'\$/\1/"
 }
 
-# Puts the folder into a storage class; false when there is none of that name, or it may not be used.
+# Assigns the storage class $1 to the directory. Fails if the class is missing or not permitted.
 in_class() {
     said=$(mfssetsclass "$1" "$folder" 2>&1) || :
     [ "$(get mfsgetsclass mfsgetgoal "$folder")" = "$1" ]
 }
 
-# Makes a storage class and puts the folder into it.
+# Creates the storage class $1 and assigns it to the directory.
 new_class() {
     name=$1
     shift
@@ -59,8 +59,8 @@ new_class() {
     }
 }
 
-# Goals are storage classes. File systems that came from 3.0 have those called 1 to 9; those that 4.57 and later made have 2CP and 3CP,
-# which may be gone as well.
+# Sets the goal $1 through a storage class. File systems created by 3.0 have the classes 1 to 9.
+# Those created by 4.57 or later have 2CP and 3CP, unless they were deleted.
 set_goal() {
     if ! command -v mfssetsclass >/dev/null; then
         mfssetgoal "$1" "$folder" >/dev/null
@@ -70,7 +70,7 @@ set_goal() {
     fi
 }
 
-# Of the storage classes that new file systems have, those that are missing are made as MooseFS makes them.
+# Assigns the storage class $1. A missing default class is created as MooseFS defines it.
 set_class() {
     in_class "$1" && return
     case $1 in
@@ -91,12 +91,14 @@ install -d -m 0700 "$private"
 mkdir -p "$root"
 [ -c /dev/fuse ] || modprobe fuse || :
 (umask 077 && cat >"$private/mount.cfg")
-# The master ends the connections of clients whose exports it has just read again, and they are back within a second or two. Until
-# then a new mount of this machine and folder would be given their session, under its own mount point (mfsmaster 3.0.117).
+# After a reload of the exports, the master disconnects the affected clients for a second or two.
+# Wait for them: a new mount of the same directory from this machine would take over their session
+# (mfsmaster 3.0.117).
 alone=yes
 ! grep -qsE '^mfs[^ ]* [^ ]* fuse| fuse\.mfs ' /proc/mounts || { alone=no && sleep 5; }
-# Before 3.0.112 mfsmaster hangs up on new clients for some seconds after its start, and for two minutes while 100 chunks or more are
-# missing. Beside other mounts nothing is tried again: they come back at that very moment.
+# Before 3.0.112, mfsmaster drops new clients for some seconds after its start, or for two minutes
+# if 100 or more chunks are missing. Retry only if this host has no other MooseFS mounts, because
+# they would reconnect at the same moment.
 end=$(($(date +%s) + 125))
 until timeout -k 5 60 mfsmount "$root" -o "mfscfgfile=$private/mount.cfg,mfsmaster=$master,mfsport=$port,nosuid,nodev,noexec" \
     </dev/null 2>"$private/said"; do
@@ -118,7 +120,7 @@ if [ "${1:-}" = --delete ]; then
 fi
 while [ $# -ge 6 ]; do
     folder=$root$1
-    # It has its permissions from the beginning: if this is cut off, the next run takes it for one that was there.
+    # Set the mode on creation: after an interruption, the next run would keep the existing mode.
     [ -d "$folder" ] || {
         mkdir -p "${folder%/*}"
         mkdir -m "${2:-0770}" "$folder"
@@ -131,7 +133,7 @@ while [ $# -ge 6 ]; do
     *) set_goal "$4" ;;
     esac
     if [ -n "$5" ]; then
-        # In 4.x they call themselves deprecated; their successors take hours.
+        # These tools are deprecated in 4.x, but their successors count in hours.
         mfssettrashtime "$5" "$folder" >/dev/null
         is trashtime "$(get mfsgettrashtime mfsgettrashtime "$folder")" "$5"
     fi

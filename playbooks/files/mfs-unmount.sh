@@ -1,5 +1,6 @@
-# Unmounts a mount point; one that is in use is left as it is after some tries (a backup or an index may be passing through), or
-# detached when that is asked for; one that does not answer is detached: nobody can use it any more. Behind mfs-mounted.sh.
+# Unmounts a mount point. A busy one is retried a few times, because a backup or an indexer may use
+# it briefly, and is then left mounted. It is detached instead with `lazy`, or if it is unresponsive
+# and thus unusable. Requires mfs-mounted.sh.
 #
 # usage: mfs-unmount.sh MOUNT_POINT [lazy]
 how=${2:-} tries=0

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Waits until the metalogger holds a downloaded copy of saved metadata. It downloads when it starts, so a
-# start before the master served is made good by one restart half way. A restart begins a download again:
-# only seconds in which nothing arrives count.
+# Waits until the metalogger has downloaded the metadata. It downloads at its start, which may have
+# been before the master served, so it is restarted after half of SECONDS. Only seconds without
+# progress count, because a restart would abort a running download.
 #
 # usage: mfs-wait-copy.sh UNIT DIRECTORY SECONDS
 copy=$2/metadata_ml.mfs.back

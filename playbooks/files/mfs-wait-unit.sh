@@ -1,5 +1,5 @@
 #!/bin/sh
-# Waits until a unit is active and, when a port is given, listens on it; else says what the unit says.
+# Waits until a unit is active and listens on the port, if one is given. Prints its log on failure.
 #
 # usage: mfs-wait-unit.sh UNIT PORT_IN_HEX|- SECONDS
 tries=0
@@ -19,7 +19,7 @@ while :; do
 done
 echo "$1 is $state, and does not listen after $tries s; its last messages:" >&2
 systemctl status --no-pager --full --lines=15 "$1" >&2
-# MooseFS says on the way why it gives up, and ends with status 0 and other words.
+# MooseFS logs the cause early, then logs other messages and exits with 0, so search further back.
 journalctl --no-pager --quiet --output=cat --lines=200 --unit="$1" 2>/dev/null |
     grep -E 'wrong meta|drive ignored|already (running|locked)|is already in use' | tail -n 3 >&2
 exit 1

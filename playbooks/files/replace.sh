@@ -1,16 +1,19 @@
-# The one way to write a file of a system, joined before scripts that do so:
+# Functions for replacing a file atomically, prepended to the scripts that write system files:
 #
 #   prepare FILE && make_its_text >"$draft" && replace [MODE OWNER:GROUP]
 #
-# FILE is changed as a whole or not at all, also on a full disk and by a power cut. A link stays: what it leads to is changed. What is not
-# told stays: mode, owner, access lists, SELinux label. Only whoever has the operator lock does this: drafts that lie there are nobody's.
+# FILE is replaced completely or not at all, even on a full disk or after a power cut. Symbolic
+# links are followed. ACLs and the SELinux label are preserved, as are mode and owner unless they
+# are given. Callers hold the operator lock, so existing temporary files are stale and can be
+# deleted.
 # shellcheck disable=SC2317 # some scripts want only `protected`
 draft=
 
-# Not `sync FILE`: before coreutils 8.24 (EL7) that waits for every file system, also one whose I/O is frozen.
+# Not `sync FILE`: before coreutils 8.24 (EL7) that waits for every file system, also one whose I/O
+# is frozen.
 flush() { dd if=/dev/null of="$1" conv=nocreat,notrunc,fsync 2>/dev/null || { echo "$1 cannot be written to the disk" >&2 && return 1; }; }
 
-# protected PATH...: says which of them nobody may change, and the way out.
+# protected PATH...: reports the paths that are immutable or append-only, with the remedy.
 protected() {
 	for held; do
 		flags=$(lsattr -d -- "$held" 2>/dev/null)

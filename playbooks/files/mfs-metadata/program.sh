@@ -1,22 +1,24 @@
-# Runs the program of this mfsctl's own version: the installed one, or one that was sent. The installed one is never touched, for a takeover
-# that serves may use it. $0 is the version.
+# Runs version $0 of the node program: the installed copy if it matches, or else an uploaded one.
+# The installed copy is never changed, because the HA agent may be using it.
 #
-#   WORD...          `program WORD...`
-#   --lacks          says the type of the machine where there is none
-#   --sent SUM SIZE  standard input has it, for a node where there is none
-#   --once SUM SIZE WORD...  standard input has it: runs `program WORD...` and leaves nothing behind
+#   WORD...                  runs `program WORD...`
+#   --lacks                  prints the machine's architecture if that version is missing
+#   --sent SUM SIZE          stores the program from standard input if it is missing
+#   --once SUM SIZE WORD...  runs the program from standard input, then deletes it
 version=$0 me=$(id -u) found=''
-# The second place is for a disk that is full or read-only, and for other users than root; the others for noexec on both.
+# /dev/shm is the fallback for a full or read-only disk, and for users other than root. The last two
+# directories are used if the first two are mounted with noexec.
 places=${MFS_RESTORE_PLACES:-/var/lib/mfsctl/program /dev/shm/mfsctl-program-$me /usr/local/lib/mfsctl /var/tmp/mfsctl-program-$me}
 
-# Anybody can make a directory in /dev/shm.
+# Succeeds if this user owns $1. Any user can create a directory in /dev/shm.
 own() { [ "$(stat -c %u -- "$1" 2>/dev/null)" = "$me" ]; }
 runs() { [ "$("$1" version 2>/dev/null </dev/null)" = "$version" ] && found=$1; }
 
-# fits PLACE SIZE: whether a program of that size can be kept and run there. Standard input can be read only once.
+# fits PLACE SIZE: succeeds if a program of that size can be stored and run there. This is tested in
+# advance, because standard input can be read only once.
 fits() {
 	(umask 077 && mkdir -p -- "$1") && own "$1" || return 1
-	# Another mfsctl may be at work with its own.
+	# Delete only copies older than a day: another version of mfsctl may be using its own.
 	find "$1" -maxdepth 1 -type f -mmin +1440 -delete
 	draft=$(mktemp -- "$1/.XXXXXXXX") || return 1
 	chmod 0700 "$draft" && [ -x "$draft" ] && head -c "$2" /dev/zero >"$draft" && return 0
@@ -24,7 +26,7 @@ fits() {
 	return 1
 }
 
-# take SUM SIZE
+# take SUM SIZE: stores and verifies the program from standard input, and sets `found` to its path.
 take() {
 	for place in $places; do
 		fits "$place" "$2" 2>/dev/null || continue

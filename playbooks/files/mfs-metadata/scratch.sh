@@ -1,5 +1,7 @@
-# A scratch directory for as long as the connection lives. One line: `DIRECTORY BYTES-FREE MEMORY-FREE`, both in bytes.
-# sh scratch.sh BASE
+# Creates a scratch directory, and deletes it when the connection closes. Prints one line:
+# `DIRECTORY FREE_DISK_BYTES FREE_MEMORY_BYTES`.
+#
+# usage: sh scratch.sh BASE
 umask 077
 find "$1" -maxdepth 1 -name 'mfsctl-verify-*' -mmin +1440 -exec rm -rf {} + 2>/dev/null
 scratch=$(mktemp -d "$1/mfsctl-verify-XXXXXXXX") || exit 1

@@ -1,7 +1,15 @@
-# sh state.sh HOME: what restores noted here (`restore/notes.rs` of the program). Chunkservers are asked too, and get no program for it.
+# Prints this node's records of restores (see `restore/records.rs` in the node program). It is a
+# script because it also runs on chunkservers, which may lack that program.
 #
-# The restores that put their metadata in place here and ended; those whose end the metalogger may have missed; the one under way, whether its
-# metadata is in place, whether it began with a repair of the volume, and whether the metalogger's copy started over; what this node has for one.
+# usage: sh state.sh HOME
+#
+#   restored           a finished restore that installed its metadata here
+#   missed             a restore whose end the metalogger may have missed
+#   run, age           the restore in progress, and its age in seconds
+#   installed          its metadata are in place
+#   repair             it began with a repair of the volume
+#   afresh             the metalogger's copy was started over
+#   mfsmaster, memory  the version of mfsmaster and the bytes of memory available for a restore
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
 for past in "$1"/*/installed; do
 	past=${past%/installed}
