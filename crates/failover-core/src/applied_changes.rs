@@ -65,21 +65,27 @@ impl<Change> AppliedChanges<Change> {
             is_on_volume: false,
         }
     }
+
     /// Returns the ID of the next change, which is also the version of the metadata in memory.
     pub fn next_id(&self) -> u64 {
         self.next_id
     }
+
     /// Returns whether a change is known by which this history can be recognised on the volume.
     pub fn is_verifiable(&self) -> bool {
         !self.recent.is_empty()
     }
+
     /// Adds a change, or fails if it is not the next one.
     pub fn append(&mut self, id: u64, change: Change) -> Result<(), HistoryMismatch> {
         if id != self.next_id {
             return Err(HistoryMismatch::Gap { expected: self.next_id, found: id });
         }
+
         self.recent.push_back(change);
-        self.recent.drain(..self.recent.len().saturating_sub(COMPARED_CHANGES));
+        let excess = self.recent.len().saturating_sub(COMPARED_CHANGES);
+        self.recent.drain(..excess);
+
         self.next_id += 1;
         Ok(())
     }
@@ -90,6 +96,7 @@ impl<Change> AppliedChanges<Change> {
         self.is_on_volume = false;
         self.next_id.saturating_sub(self.recent.len().max(1) as u64)
     }
+
     /// Compares the next change on the volume with those in memory. Returns whether it is a new
     /// one, which the caller must append.
     pub fn compare<Other: ?Sized>(
@@ -101,16 +108,20 @@ impl<Change> AppliedChanges<Change> {
         Change: PartialEq<Other>,
     {
         if id >= self.next_id {
-            return self.check_is_on_volume().map(|()| true);
+            self.check_is_on_volume()?;
+            return Ok(true);
         }
+
         let age = usize::try_from(self.next_id - id).unwrap_or(usize::MAX);
-        match self.recent.len().checked_sub(age).and_then(|index| self.recent.get(index)) {
+        let index = self.recent.len().checked_sub(age);
+        match index.and_then(|index| self.recent.get(index)) {
             Some(applied) if applied != change => return Err(HistoryMismatch::DifferentChange(id)),
             Some(_) => self.is_on_volume |= age == 1,
             None => {}
         }
         Ok(false)
     }
+
     /// Ends a comparison. Succeeds only if the volume has continued this history, to exactly the
     /// version that a cold start would reach.
     pub fn finish_comparison(&self, volume_version: u64) -> Result<(), HistoryMismatch> {
@@ -123,6 +134,7 @@ impl<Change> AppliedChanges<Change> {
         }
         Ok(())
     }
+
     fn check_is_on_volume(&self) -> Result<(), HistoryMismatch> {
         self.is_on_volume
             .then_some(())

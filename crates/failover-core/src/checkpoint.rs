@@ -17,6 +17,7 @@ impl DiskPosition {
     pub fn is_comparable_to(self, other: DiskPosition) -> bool {
         self.file_system != 0 && self.file_system == other.file_system
     }
+
     /// Returns whether a disk at this position lacks changes that a disk at `other` has.
     pub fn is_behind(self, other: DiskPosition) -> bool {
         self.is_comparable_to(other) && self.offset < other.offset
@@ -40,10 +41,11 @@ impl Checkpoint {
     pub fn replicated_position(self) -> DiskPosition {
         DiskPosition { offset: self.replicated_offset, ..self.position }
     }
+
     /// Returns whether a master whose latest checkpoint is `latest` must have forgotten this one.
     pub fn is_missing_from(self, latest: Checkpoint) -> bool {
-        self.sequence > latest.sequence
-            || (self.sequence == latest.sequence && self.sequence != 0 && self != latest)
+        let has_diverged = self.sequence == latest.sequence && self.sequence != 0 && self != latest;
+        self.sequence > latest.sequence || has_diverged
     }
 }
 
@@ -67,6 +69,7 @@ impl MasterReport {
         };
         MasterReport { witness_epoch: self.witness_epoch.max(report.witness_epoch), checkpoint }
     }
+
     /// Returns whether this stored report shows that the master that has sent `report` was rolled
     /// back.
     pub fn contradicts(self, report: MasterReport) -> bool {

@@ -5,15 +5,11 @@ use crate::FailoverCore;
 use crate::events::{RebootCause, StatusEvent};
 use crate::messages::CoreAction;
 use crate::observation::Millis;
-use crate::votes::QueryPurpose;
+use crate::timeouts::{
+    FENCE_REFUSAL_CACHE_MS, MIN_FENCE_CLAIM_TIMEOUT_MS, STANDBY_CLAIM_INTERVAL_MS,
+};
+use crate::votes::{AT_ONCE, QueryPurpose};
 use crate::witness_set::VoteToken;
-
-/// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one
-/// promotion, and one refusal answers all of those calls.
-const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
-/// The shortest time between two claims of a standby for one fence request. A Primary, whose
-/// clients are waiting, claims at every tick.
-const STANDBY_CLAIM_INTERVAL_MS: Millis = 3_000;
 
 /// A fence request for whose answer DRBD is waiting.
 pub(crate) struct PendingFence {
@@ -43,26 +39,32 @@ impl FailoverCore {
         if !is_primary && self.state_unreadable {
             return self.emit(CoreAction::AnswerFence(false));
         }
-        if self.witnesses.members() == 0
-            && is_primary
-            && !self.observed.is_connected()
-            && !self.persistent.newest_without_votes
-        {
+
+        let continues_unwitnessed =
+            !self.has_witnesses() && is_primary && !self.observed.is_connected();
+        if continues_unwitnessed && !self.persistent.newest_without_votes {
             // Nothing else records whose data are newer, and the disk may fail before the next
             // observation.
             self.persistent.newest_without_votes = true;
             self.emit(CoreAction::PersistState);
         }
 
-        if self.persistent.votes_forced || self.witnesses.members() == 0 {
+        if self.persistent.votes_forced || !self.has_witnesses() {
             // Only an operator can decide here. The active master continues, and the standby takes
             // over only with forced votes.
-            return self.emit(CoreAction::AnswerFence(is_primary || self.persistent.votes_forced));
+            let may_continue = is_primary || self.persistent.votes_forced;
+            return self.emit(CoreAction::AnswerFence(may_continue));
         }
+
         if !is_primary && self.now < self.fence_refused_until {
             return self.emit(CoreAction::AnswerFence(false));
         }
 
+        self.begin_fence_claim();
+    }
+
+    /// Records the fence request as pending, and sends its first claim.
+    fn begin_fence_claim(&mut self) {
         let token = self.token_for_claim();
         self.pending_fence = Some(PendingFence {
             token,
@@ -72,10 +74,11 @@ impl FailoverCore {
             expired: false,
         });
 
-        let not_before = if is_primary {
-            0
+        let not_before = if self.observed.is_primary() {
+            AT_ONCE
         } else {
-            *self.runtime.peer_lost_at.get_or_insert(self.now) + self.timeouts.head_start
+            let peer_lost_at = *self.runtime.peer_lost_at.get_or_insert(self.now);
+            peer_lost_at + self.timeouts.head_start
         };
         self.claim_votes(QueryPurpose::Fence, token, not_before, self.timeouts.witness);
     }
@@ -84,44 +87,43 @@ impl FailoverCore {
     /// stalled and could not query the witnesses. The total is at most twice the fence timeout.
     pub(crate) fn extend_fence_deadline(&mut self, stalled_for: Millis) {
         if let Some(fence) = &mut self.pending_fence {
-            fence.deadline =
-                (fence.deadline + stalled_for).min(fence.started_at + 2 * self.timeouts.fence);
+            let latest_deadline = fence.started_at + self.timeouts.extended_fence_timeout();
+            fence.deadline = (fence.deadline + stalled_for).min(latest_deadline);
         }
     }
 
     /// Advances a pending fence request at each tick: answers it if the peer is back or the votes
-    /// were won otherwise, expires it on a Primary after its deadline, or repeats an undecided
+    /// were won otherwise, self-fences a Primary after its deadline, or repeats an undecided
     /// claim.
     pub(crate) fn advance_fence(&mut self) {
-        let now = self.now;
         let Some(fence) = &mut self.pending_fence else { return };
+        let token = fence.token;
         if self.observed.is_connected() {
-            let token = fence.token;
             return self.cancel_fence(token);
         }
 
         // The votes were won meanwhile: by an operator, or by DRBD's handler itself while the HA
         // agent was stalled.
-        if self.persistent.held_votes.is_some_and(|votes| votes != fence.token) {
+        let holds_other_votes = self.persistent.held_votes.is_some_and(|held| held != token);
+        if holds_other_votes {
             return self.answer_fence(true);
         }
 
-        let token = fence.token;
-        let retry_due = fence.retry_due;
-        let remaining = fence.deadline.saturating_sub(now);
-        fence.retry_due = false;
+        let mut is_retry_due = core::mem::take(&mut fence.retry_due);
+        let remaining = fence.deadline.saturating_sub(self.now);
+        if self.observed.is_primary() && remaining == 0 {
+            return self.abandon_claim_then_self_fence();
+        }
 
         let may_repeat = self.observed.is_primary()
-            || now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
-        if self.observed.is_primary() && remaining == 0 {
-            self.expire_fence();
-        } else if retry_due || (may_repeat && self.take_refused_fence_claim()) {
-            self.claim_votes(
-                QueryPurpose::Fence,
-                token,
-                0,
-                remaining.max(2_000).min(self.timeouts.witness),
-            );
+            || self.now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
+        if !is_retry_due && may_repeat {
+            is_retry_due = self.take_refused_fence_claim();
+        }
+
+        if is_retry_due {
+            let timeout = remaining.max(MIN_FENCE_CLAIM_TIMEOUT_MS).min(self.timeouts.witness);
+            self.claim_votes(QueryPurpose::Fence, token, AT_ONCE, timeout);
         }
     }
 
@@ -134,19 +136,19 @@ impl FailoverCore {
         granted: bool,
         refused: bool,
     ) {
-        let (granted, refused) =
-            if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
-        let is_failed_disk_redundant = self.is_failed_disk_redundant();
+        let is_discredited = self.is_claim_discredited();
+        let granted = granted && !is_discredited;
+        let refused = refused || is_discredited;
+
+        let would_block_peer = self.is_failed_disk_redundant() && self.observed.is_primary();
         let is_seizing = self.is_query_pending(QueryPurpose::Seize, token);
 
         // Votes that this node holds were not released at the deadline, so their confirmation still
         // counts.
         let is_held = self.persistent.held_votes == Some(token);
-        let Some(fence) = self
-            .pending_fence
-            .as_mut()
-            .filter(|fence| fence.token == token && (is_held || !fence.expired))
-        else {
+        let awaits_claim =
+            |fence: &&mut PendingFence| fence.token == token && (is_held || !fence.expired);
+        let Some(fence) = self.pending_fence.as_mut().filter(awaits_claim) else {
             // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that
             // nobody needs could outlive a disk that fails next.
             return self.abandon_claim(token);
@@ -154,22 +156,11 @@ impl FailoverCore {
 
         if self.observed.is_connected() {
             self.cancel_fence(token);
-        } else if granted && is_failed_disk_redundant && self.observed.is_primary() {
+        } else if granted && would_block_peer {
             fence.expired = true;
             self.abandon_claim(token);
         } else if granted {
-            self.record_votes(token);
-            // An HA agent that restarts before the first quorum check would otherwise give up the
-            // priority of the serving master.
-            self.runtime.last_quorum_check = Some((self.now, true));
-            // After this answer DRBD marks the peer as outdated. That looks like a promotion
-            // without a fence request, which would claim the votes again.
-            self.promotion_authorised = true;
-            self.emit(CoreAction::Report(StatusEvent::VotesWon));
-            self.answer_fence(true);
-            // A tick during the claim has lowered the priority, so the peer would win the election
-            // if the partition ended now.
-            self.publish_serving();
+            self.continue_without_peer(token);
         } else if is_seizing {
             // An operator is taking the votes, and the result of that counts.
             fence.retry_due = true;
@@ -184,6 +175,26 @@ impl FailoverCore {
             fence.retry_due = true;
         }
     }
+
+    /// Records the votes that were won for the fence request, and lets DRBD continue.
+    fn continue_without_peer(&mut self, token: VoteToken) {
+        self.record_votes(token);
+
+        // An HA agent that restarts before the first quorum check would otherwise give up the
+        // priority of the serving master.
+        self.runtime.last_quorum_check = Some((self.now, true));
+
+        // After this answer DRBD marks the peer as outdated. That looks like a promotion without a
+        // fence request, which would claim the votes again.
+        self.promotion_authorised = true;
+        self.emit(CoreAction::Report(StatusEvent::VotesWon));
+        self.answer_fence(true);
+
+        // A tick during the claim has lowered the priority, so the peer would win the election if
+        // the partition ended now.
+        self.publish_serving();
+    }
+
     /// Answers a pending fence request as soon as a majority has granted another claim for `token`,
     /// whose replies may be the first ones.
     pub(crate) fn on_other_claim_granted(&mut self, token: VoteToken) {
@@ -192,25 +203,29 @@ impl FailoverCore {
             _ => self.advance_fence(),
         }
     }
+
     /// Abandons the claim and refuses the fence request, because the peer has reconnected.
     fn cancel_fence(&mut self, token: VoteToken) {
         self.emit(CoreAction::Report(StatusEvent::PeerReturned));
         self.abandon_claim(token);
         self.answer_fence(false);
     }
+
     /// Handles a Primary that has no majority at its deadline. The first call releases the votes
     /// that it has collected. The call at the next tick refuses the fence request and self-fences.
-    fn expire_fence(&mut self) {
+    fn abandon_claim_then_self_fence(&mut self) {
         let Some(fence) = &mut self.pending_fence else { return };
         let token = fence.token;
-        let already_expired = core::mem::replace(&mut fence.expired, true);
-        if already_expired {
+
+        if fence.expired {
             self.answer_fence(false);
             self.emit(CoreAction::SelfFence(RebootCause::QuorumTimeout));
         } else {
+            fence.expired = true;
             self.abandon_claim(token);
         }
     }
+
     /// Ends the pending fence request, and answers DRBD whether this node may continue without its
     /// peer.
     pub(crate) fn answer_fence(&mut self, may_continue: bool) {

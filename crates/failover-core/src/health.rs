@@ -5,7 +5,19 @@ use crate::FailoverCore;
 use crate::events::{HealthProblem, StatusEvent};
 use crate::fault::FaultCategory;
 use crate::messages::{CoreAction, FailoverStep, RequestedRole};
-use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis};
+use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole};
+use crate::timeouts::{
+    KEEPALIVED_RESTART_INTERVAL_MS, KEEPALIVED_STUCK_TIMEOUT_MS, UNRESPONSIVE_TIMEOUT_ALONE_MS,
+    UNRESPONSIVE_TIMEOUT_MS,
+};
+
+/// The number of consecutive ticks with the same result that change the node's health.
+const CHECKS_TO_CHANGE_HEALTH: u32 = 2;
+
+/// Returns the first problem whose condition is true.
+fn first_problem(checks: &[(bool, HealthProblem)]) -> Option<HealthProblem> {
+    checks.iter().find(|(failed, _)| *failed).map(|(_, problem)| *problem)
+}
 
 impl FailoverCore {
     /// Updates the health that keepalived reads. Two consecutive ticks with a problem make the node
@@ -19,19 +31,24 @@ impl FailoverCore {
             return;
         }
 
-        let wrong = self.health_problem();
-        (self.failed_checks, self.passed_checks) = if wrong.is_some() {
-            (self.failed_checks.saturating_add(1), 0)
+        if let Some(problem) = self.health_problem() {
+            self.failed_checks = self.failed_checks.saturating_add(1);
+            self.passed_checks = 0;
+
+            if self.failed_checks >= CHECKS_TO_CHANGE_HEALTH && self.runtime.healthy {
+                self.emit(CoreAction::Report(StatusEvent::BecameUnhealthy(problem)));
+                self.set_healthy(false);
+            }
         } else {
-            (0, self.passed_checks.saturating_add(1))
-        };
-        if let Some(problem) = wrong.filter(|_| self.failed_checks >= 2 && self.runtime.healthy) {
-            self.emit(CoreAction::Report(StatusEvent::BecameUnhealthy(problem)));
-            self.set_healthy(false);
-        } else if self.passed_checks >= 2 {
-            self.set_healthy(true);
+            self.failed_checks = 0;
+            self.passed_checks = self.passed_checks.saturating_add(1);
+
+            if self.passed_checks >= CHECKS_TO_CHANGE_HEALTH {
+                self.set_healthy(true);
+            }
         }
     }
+
     /// Sets the node's health, and passes it on to keepalived if it has changed.
     pub(crate) fn set_healthy(&mut self, healthy: bool) {
         if self.runtime.healthy != healthy {
@@ -43,113 +60,111 @@ impl FailoverCore {
     /// Returns the first reason why this node cannot be or become the active master. Returns `None`
     /// if there is none, or if failover is paused.
     pub fn health_problem(&self) -> Option<HealthProblem> {
-        let observed = self.observed;
-        let fault =
-            self.runtime.fault.filter(|(until, _)| self.now < *until).map(|(_, reason)| reason);
-
-        // This fault does not count once the peer is lost. It arises when only keepalived's adverts
-        // are lost, so that this node is elected next to an active peer.
-        let fault = fault.filter(|reason| {
-            observed.is_connected() || *reason != FaultCategory::PeerStayedPrimary
-        });
-        let checks = [
-            (self.persistent.stay_down, HealthProblem::StoppedByOperator),
-            (fault.is_some(), HealthProblem::FaultActive),
-            (self.is_yielding(), HealthProblem::Switchover),
-            (self.persistent.rolled_back_offset.is_some(), HealthProblem::DiskRolledBack),
-            (observed.role == DrbdRole::Unknown, HealthProblem::DrbdDown),
-            (
-                !observed.is_connected()
-                    && self.runtime.votes_lost_to_peer
-                    && self.persistent.held_votes.is_some(),
-                HealthProblem::VotesSeized,
-            ),
-            (self.are_votes_contested(), HealthProblem::VotesContested),
-        ];
-
         if self.is_paused() {
             return None;
         }
 
-        // mfsmaster does not listen yet during a promotion.
-        let master_expected =
-            self.runtime.requested_role == RequestedRole::Master && self.job.is_none();
-        let first_failure = |checks: &[(bool, HealthProblem)]| {
-            checks.iter().find(|(failed, _)| *failed).map(|(_, message)| *message)
-        };
-        first_failure(&checks).or_else(|| match observed.role {
-            DrbdRole::Primary => first_failure(&[
-                (observed.disk == DrbdDiskState::Diskless, HealthProblem::DiskMissing),
-                (self.may_lack_changes(), HealthProblem::PeerHasNewerData),
-                (observed.mounted && !observed.writable, HealthProblem::FileSystemShutDown),
-                (
-                    master_expected
-                        && !observed.master_listening
-                        && !self.is_master_restart_pending(),
-                    HealthProblem::MasterNotListening,
-                ),
-                (
-                    master_expected && self.is_master_unresponsive(),
-                    HealthProblem::MasterUnresponsive,
-                ),
-                (!self.has_right_to_serve() && !self.has_recent_quorum(), HealthProblem::NoQuorum),
-            ]),
-            _ => {
-                let holds_votes = self.persistent.held_votes.is_some();
-                let can_take_over = match (observed.disk, observed.link) {
-                    // The node that holds the votes served last, and no other node may serve. A
-                    // kept disk is `StandAlone` because DRBD refuses a peer that still has its own
-                    // copy. Its promotion claims the votes.
-                    (
-                        DrbdDiskState::UpToDate | DrbdDiskState::Consistent,
-                        DrbdLinkState::StandAlone,
-                    ) => holds_votes || self.is_disk_newly_kept(),
-                    (DrbdDiskState::UpToDate, _)
-                    | (DrbdDiskState::Consistent, DrbdLinkState::Connecting) => true,
-                    _ => false,
-                };
-
-                first_failure(&[
-                    (self.state_unreadable, HealthProblem::StateUnreadable),
-                    (self.may_lack_changes(), HealthProblem::PeerHasNewerData),
-                    (!can_take_over, HealthProblem::ReplicaNotPromotable),
-                    // An elected node needs no votes while its peer is connected. Making it
-                    // unhealthy would only interrupt its promotion.
-                    (
-                        observed.is_in_sync()
-                            && self.runtime.peer_may_hold_votes
-                            && self.runtime.requested_role != RequestedRole::Master,
-                        HealthProblem::PeerReleasingVotes,
-                    ),
-                    // A node that was healthy before an upgrade of the HA agent stays so.
-                    (
-                        self.is_rollback_check_pending() && !self.runtime.healthy,
-                        HealthProblem::RollbackCheckPending,
-                    ),
-                    (
-                        self.is_witness_list_outdated() && !holds_votes,
-                        HealthProblem::WitnessListOutdated,
-                    ),
-                    (
-                        !observed.is_connected() && !holds_votes && !self.has_recent_quorum(),
-                        HealthProblem::NoQuorum,
-                    ),
-                ])
-            }
+        self.problem_in_any_role().or_else(|| match self.observed.role {
+            DrbdRole::Primary => self.problem_as_primary(),
+            _ => self.problem_as_standby(),
         })
+    }
+
+    fn problem_in_any_role(&self) -> Option<HealthProblem> {
+        let observed = self.observed;
+        let are_votes_seized =
+            !observed.is_connected() && self.runtime.votes_lost_to_peer && self.holds_votes();
+
+        // This fault does not count once the peer is lost. It arises when only keepalived's adverts
+        // are lost, so that this node is elected next to an active peer.
+        let is_fault_obsolete = !observed.is_connected()
+            && matches!(self.runtime.fault, Some((_, FaultCategory::PeerStayedPrimary)));
+        let has_fault = self.has_active_fault() && !is_fault_obsolete;
+
+        first_problem(&[
+            (self.persistent.stay_down, HealthProblem::StoppedByOperator),
+            (has_fault, HealthProblem::FaultActive),
+            (self.is_yielding(), HealthProblem::Switchover),
+            (self.is_disk_rolled_back(), HealthProblem::DiskRolledBack),
+            (observed.role == DrbdRole::Unknown, HealthProblem::DrbdDown),
+            (are_votes_seized, HealthProblem::VotesSeized),
+            (self.are_votes_contested(), HealthProblem::VotesContested),
+        ])
+    }
+
+    fn problem_as_primary(&self) -> Option<HealthProblem> {
+        let observed = self.observed;
+        let lacks_quorum = !self.has_right_to_serve() && !self.has_recent_quorum();
+
+        // mfsmaster does not listen yet during a promotion.
+        let is_master_expected = self.is_elected() && self.job.is_none();
+        let is_port_closed =
+            is_master_expected && !observed.master_listening && !self.is_master_restart_pending();
+        let is_unresponsive = is_master_expected && self.is_master_unresponsive();
+
+        first_problem(&[
+            (observed.disk == DrbdDiskState::Diskless, HealthProblem::DiskMissing),
+            (self.may_lack_changes(), HealthProblem::PeerHasNewerData),
+            (observed.mounted && !observed.writable, HealthProblem::FileSystemShutDown),
+            (is_port_closed, HealthProblem::MasterNotListening),
+            (is_unresponsive, HealthProblem::MasterUnresponsive),
+            (lacks_quorum, HealthProblem::NoQuorum),
+        ])
+    }
+
+    fn problem_as_standby(&self) -> Option<HealthProblem> {
+        let observed = self.observed;
+        let needs_new_witness_list = self.is_witness_list_outdated() && !self.holds_votes();
+        let lacks_quorum =
+            !observed.is_connected() && !self.holds_votes() && !self.has_recent_quorum();
+
+        // An elected node needs no votes while its peer is connected. Making it unhealthy would
+        // only interrupt its promotion.
+        let awaits_vote_release =
+            observed.is_in_sync() && self.runtime.peer_may_hold_votes && !self.is_elected();
+
+        // A node that was healthy before an upgrade of the HA agent stays so.
+        let awaits_rollback_check = self.is_rollback_check_pending() && !self.runtime.healthy;
+
+        first_problem(&[
+            (self.state_unreadable, HealthProblem::StateUnreadable),
+            (self.may_lack_changes(), HealthProblem::PeerHasNewerData),
+            (!self.is_replica_promotable(), HealthProblem::ReplicaNotPromotable),
+            (awaits_vote_release, HealthProblem::PeerReleasingVotes),
+            (awaits_rollback_check, HealthProblem::RollbackCheckPending),
+            (needs_new_witness_list, HealthProblem::WitnessListOutdated),
+            (lacks_quorum, HealthProblem::NoQuorum),
+        ])
+    }
+
+    /// Returns whether the states of the standby's disk and link allow a promotion.
+    fn is_replica_promotable(&self) -> bool {
+        match (self.observed.disk, self.observed.link) {
+            // The node that holds the votes served last, and no other node may serve. A kept disk
+            // is `StandAlone` because DRBD refuses a peer that still has its own copy. Its
+            // promotion claims the votes.
+            (DrbdDiskState::UpToDate | DrbdDiskState::Consistent, DrbdLinkState::StandAlone) => {
+                self.holds_votes() || self.is_disk_newly_kept()
+            }
+            (DrbdDiskState::UpToDate, _) => true,
+            (DrbdDiskState::Consistent, DrbdLinkState::Connecting) => true,
+            _ => false,
+        }
     }
 
     /// Returns whether this node is the elected Primary and has a confirmed right to serve.
     /// keepalived raises the priority of such a node, so that it stays active after a partition in
     /// which both nodes were elected.
     pub fn is_serving(&self) -> bool {
-        let is_elected = self.runtime.requested_role == RequestedRole::Master
-            || (self.runtime.serving && self.is_paused());
+        let serves_through_pause = self.runtime.serving && self.is_paused();
+        let counts_as_elected = self.is_elected() || serves_through_pause;
+
         self.observed.is_primary()
             && self.has_right_to_serve()
             && self.are_votes_confirmed()
-            && is_elected
+            && counts_as_elected
     }
+
     /// Passes the result of [`Self::is_serving`] on to keepalived if it has changed.
     pub(crate) fn publish_serving(&mut self) {
         let serving = self.is_serving();
@@ -162,22 +177,22 @@ impl FailoverCore {
     /// Restarts keepalived, at most once a minute, if it has taken no part in elections for 15
     /// seconds on a healthy standby. keepalived binds to the node's address only once, at its
     /// start. If the address was missing then, it never elects this node.
-    pub(crate) fn monitor_keepalived(&mut self) {
+    pub(crate) fn restart_keepalived_if_stuck(&mut self) {
         let not_in_election = matches!(
             self.runtime.requested_role,
             RequestedRole::Unset | RequestedRole::Fault | RequestedRole::Stop
         );
-        if !not_in_election
-            || self.observed.role != DrbdRole::Secondary
-            || !self.runtime.healthy
-            || self.job.is_some()
-            || self.is_paused()
-        {
+        let is_healthy_standby = self.observed.role == DrbdRole::Secondary && self.runtime.healthy;
+        let is_stuck = not_in_election && is_healthy_standby && self.job.is_none();
+        if !is_stuck || self.is_paused() {
             self.keepalived_stuck_since = None;
-        } else if self.now >= *self.keepalived_stuck_since.get_or_insert(self.now) + 15_000
-            && self.now >= self.next_keepalived_restart_at
-        {
-            self.next_keepalived_restart_at = self.now + 60_000;
+            return;
+        }
+
+        let stuck_since = *self.keepalived_stuck_since.get_or_insert(self.now);
+        let has_timed_out = self.now >= stuck_since + KEEPALIVED_STUCK_TIMEOUT_MS;
+        if has_timed_out && self.now >= self.next_keepalived_restart_at {
+            self.next_keepalived_restart_at = self.now + KEEPALIVED_RESTART_INTERVAL_MS;
             self.emit(CoreAction::RunStep(FailoverStep::RestartKeepalived));
         }
     }
@@ -189,11 +204,10 @@ impl FailoverCore {
     /// because a disk controller that stalls for a minute recovers sooner than a node that reboots
     /// for it.
     fn is_master_unresponsive(&self) -> bool {
-        let timeout: Millis = if !self.has_right_to_serve() || self.observed.has_up_to_date_peer() {
-            45_000
-        } else {
-            180_000
-        };
+        let peer_could_serve = !self.has_right_to_serve() || self.observed.has_up_to_date_peer();
+        let timeout =
+            if peer_could_serve { UNRESPONSIVE_TIMEOUT_MS } else { UNRESPONSIVE_TIMEOUT_ALONE_MS };
+
         self.observed.master_unresponsive_for >= timeout
     }
 }

@@ -32,6 +32,8 @@ mod witness_set;
 
 use alloc::vec::Vec;
 
+use timeouts::{STALL_THRESHOLD_MS, VIP_WITHDRAWAL_DELAY_MS};
+
 pub use applied_changes::{AppliedChanges, HistoryMismatch};
 pub use checkpoint::{Checkpoint, DiskPosition, MasterReport};
 pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEvent};
@@ -45,8 +47,8 @@ pub use observation::{
     DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause,
 };
 pub use peer::LocalDataState;
-pub use rollback::{FINAL_CHECKPOINT_TIMEOUT_MS, RollbackCheck};
-pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FailoverTimeouts};
+pub use rollback::RollbackCheck;
+pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FINAL_CHECKPOINT_TIMEOUT_MS, FailoverTimeouts};
 pub use witness::{VoteRequest, WitnessDecision, WitnessRecord, WitnessVerdict, decide_vote};
 pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 
@@ -166,9 +168,6 @@ pub struct FailoverCore {
     next_keepalived_restart_at: Millis,
 }
 
-/// How long after the loss of its peer a node without the right to serve removes the virtual IP.
-const VIP_WITHDRAWAL_DELAY_MS: Millis = 3_000;
-
 impl FailoverCore {
     /// Creates a core from its saved state. `node_id` and `start_count` make its vote tokens
     /// unique: `node_id` differs between the masters, and `start_count` grows with each start of
@@ -205,25 +204,28 @@ impl FailoverCore {
         event: CoreEvent,
         actions: &mut Vec<CoreAction>,
     ) {
-        // Ticks arrive once a second, so a longer interval means that this machine was stalled.
-        let stalled_for = now.saturating_sub(self.now + 2_000);
+        let stalled_for = now.saturating_sub(self.now + STALL_THRESHOLD_MS);
         self.extend_fence_deadline(stalled_for);
         self.set_observation(now, observed);
 
-        let in_sync_since =
-            self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
-        self.witness_memory.in_sync_since = observed.is_in_sync().then_some(in_sync_since);
-        if self.initialise_checkpoints() {
+        self.track_time_in_sync(stalled_for);
+        let is_first_event = self.initialise_checkpoints();
+        if is_first_event {
             // A slow witness may still be writing a claim of the previous process.
             self.votes.last_claim_at = now;
         }
 
-        self.checkpoints.unattached_position.take_if(|_| observed.has_attached_disk());
+        if observed.has_attached_disk() {
+            self.checkpoints.unattached_position = None;
+        }
         self.track_newest_without_votes();
         self.expire_forced_votes();
+
         match event {
             CoreEvent::Tick => self.on_tick(),
-            CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => self.monitor_peer(),
+            CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => {
+                self.monitor_peer_and_take_drbd_down_if_unsafe()
+            }
             CoreEvent::DrbdChanged => {}
             CoreEvent::Wakeup => self.on_wakeup(),
             CoreEvent::Notified(notification) => self.on_notification(notification),
@@ -238,6 +240,7 @@ impl FailoverCore {
             CoreEvent::StepFinished { step, succeeded } => self.on_step_finished(step, succeeded),
             CoreEvent::Operator(command) => self.on_operator_command(command),
         }
+
         actions.append(&mut self.pending_actions);
     }
 
@@ -246,24 +249,29 @@ impl FailoverCore {
     fn on_tick(&mut self) {
         self.expire_yield();
         self.publish_serving();
+
         // This comes before the checks of the peer, some of which query the witnesses at every tick
         // and would never let it have its turn.
         self.advance_checkpoint();
+        self.take_drbd_down_if_rolled_back();
+
         if self.observed.role == DrbdRole::Unknown {
             self.peer.was_drbd_down = true;
             self.bring_drbd_up();
         } else {
-            self.monitor_peer();
+            self.monitor_peer_and_take_drbd_down_if_unsafe();
         }
 
         self.advance_fence();
         self.save_witness_revisions();
-        self.monitor_master();
-        self.monitor_vip();
+
+        self.recover_failed_master();
+        self.correct_vip_placement();
         self.reconcile_after_hold();
         self.on_wakeup();
+
         self.update_health();
-        self.monitor_keepalived();
+        self.restart_keepalived_if_stuck();
     }
 
     /// Continues a waiting promotion, aborts an unwanted start of mfsmaster, and reconciles the
@@ -285,7 +293,7 @@ impl FailoverCore {
                 // A tick may have seen the exit first. If that set a fault, the exit is not handled
                 // again.
                 self.master_was_running |= !self.has_active_fault();
-                self.monitor_master();
+                self.recover_failed_master();
             }
             Notification::MasterStopped => self.master_was_running = false,
             Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
@@ -301,21 +309,22 @@ impl FailoverCore {
     /// Corrects the placement of the virtual IP, which somebody may have removed from the active
     /// master or added to the standby. Also removes it from a node that has lost its peer and has
     /// no right to serve.
-    fn monitor_vip(&mut self) {
+    fn correct_vip_placement(&mut self) {
         // This node is cut off from its peer and the witnesses. When the network returns, clients
         // must not find two masters with the virtual IP.
-        let cut_off = !self.has_right_to_serve()
-            && self.runtime.peer_lost_at.is_some_and(|at| self.now >= at + VIP_WITHDRAWAL_DELAY_MS);
-        if cut_off && self.observed.has_vip {
+        let is_withdrawal_due = |lost_at| self.now >= lost_at + VIP_WITHDRAWAL_DELAY_MS;
+        let is_cut_off =
+            !self.has_right_to_serve() && self.runtime.peer_lost_at.is_some_and(is_withdrawal_due);
+        if is_cut_off && self.observed.has_vip {
             return self.emit(CoreAction::RunStep(FailoverStep::RemoveVip));
         }
         if self.is_paused() {
             return;
         }
 
-        let idle = self.job.is_none() && self.pending_fence.is_none();
-        let should_have_vip = idle
-            && self.runtime.requested_role == RequestedRole::Master
+        let is_idle = self.job.is_none() && self.pending_fence.is_none();
+        let should_have_vip = is_idle
+            && self.is_elected()
             && self.observed.master_listening
             && self.has_right_to_serve()
             && self.is_data_known_newest();
@@ -330,6 +339,24 @@ impl FailoverCore {
             }
             _ => {}
         }
+    }
+
+    /// Returns whether keepalived has elected this node.
+    fn is_elected(&self) -> bool {
+        self.runtime.requested_role == RequestedRole::Master
+    }
+
+    fn has_witnesses(&self) -> bool {
+        self.witnesses.members() != 0
+    }
+
+    fn holds_votes(&self) -> bool {
+        self.persistent.held_votes.is_some()
+    }
+
+    /// Returns whether the DRBD disk is known to be rolled back, and has not been repaired.
+    fn is_disk_rolled_back(&self) -> bool {
+        self.persistent.rolled_back_offset.is_some()
     }
 
     /// Queues an action for the caller of [`Self::handle_event`].

@@ -2,12 +2,8 @@
 //! [`ObservationMasks::apply`].
 
 use crate::FailoverCore;
-use crate::messages::RequestedRole;
 use crate::observation::{DrbdLinkState, Millis, NodeObservation};
-
-/// How long to wait for systemd's report of an exit of mfsmaster. It is shorter than the interval
-/// between two ticks.
-const EXIT_REPORT_WAIT_MS: Millis = 900;
+use crate::timeouts::EXIT_REPORT_WAIT_MS;
 
 /// The filter through which the HA agent and the simulator pass each observation before the core
 /// receives it.
@@ -59,10 +55,13 @@ impl ObservationMasks {
     ) {
         if observed.link != DrbdLinkState::StandAlone {
             self.lacked_address = None;
-        } else if !has_own_address() && *self.lacked_address.get_or_insert(true) {
+            return;
+        }
+
+        let lacks_address = !has_own_address();
+        let lacked_address_at_first = *self.lacked_address.get_or_insert(lacks_address);
+        if lacks_address && lacked_address_at_first {
             observed.link = DrbdLinkState::Connecting;
-        } else {
-            self.lacked_address.get_or_insert(false);
         }
     }
 
@@ -75,14 +74,14 @@ impl ObservationMasks {
         core: &FailoverCore,
         observed: &mut NodeObservation,
     ) {
-        let master_expected = core.runtime.requested_role == RequestedRole::Master
-            && !core.has_job()
-            && !core.externally_controlled;
-        if observed.master_running || !self.master_was_running || !master_expected {
-            self.exit_report_deadline = None;
+        let master_expected = core.is_elected() && !core.has_job() && !core.externally_controlled;
+        let has_exited = self.master_was_running && !observed.master_running;
+
+        if has_exited && master_expected {
+            let deadline = *self.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
+            observed.master_running = now < deadline;
         } else {
-            observed.master_running =
-                now < *self.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
+            self.exit_report_deadline = None;
         }
         self.master_was_running = observed.master_running;
     }
@@ -91,6 +90,7 @@ impl ObservationMasks {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::RequestedRole;
 
     #[test]
     fn standalone_is_hidden_only_if_it_began_without_the_address() {

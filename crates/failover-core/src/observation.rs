@@ -84,36 +84,45 @@ impl NodeObservation {
     pub fn is_primary(&self) -> bool {
         self.role == DrbdRole::Primary
     }
+
     /// Returns whether DRBD is connected to its peer, with or without a running resync.
     pub fn is_connected(&self) -> bool {
         matches!(self.link, DrbdLinkState::Connected | DrbdLinkState::Syncing)
     }
+
     /// Returns whether DRBD is connected and both disks are `UpToDate`.
     pub fn is_in_sync(&self) -> bool {
-        (self.link, self.disk, self.peer_disk)
-            == (DrbdLinkState::Connected, DrbdDiskState::UpToDate, DrbdDiskState::UpToDate)
+        self.link == DrbdLinkState::Connected
+            && self.disk == DrbdDiskState::UpToDate
+            && self.peer_disk == DrbdDiskState::UpToDate
     }
+
     /// Returns whether this node is in sync with a peer that is Primary.
     pub fn is_standby_in_sync(&self) -> bool {
         self.is_in_sync() && self.peer_role == DrbdRole::Primary
     }
+
     /// Returns whether DRBD is up and has its disk.
     pub fn has_attached_disk(&self) -> bool {
         self.role != DrbdRole::Unknown && self.disk != DrbdDiskState::Diskless
     }
+
     /// Returns whether DRBD is up with a disk that a resync has not completed yet.
     pub fn is_resync_target(&self) -> bool {
         self.role != DrbdRole::Unknown && self.disk == DrbdDiskState::Inconsistent
     }
+
     /// Returns whether DRBD knows that the peer's disk is `Inconsistent` or `Outdated`. If such a
     /// peer is lost, DRBD does not call its fence-peer handler.
     pub fn is_peer_known_stale(&self) -> bool {
         matches!(self.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated)
     }
+
     /// Returns whether the peer is connected and its disk is `UpToDate`.
     pub fn has_up_to_date_peer(&self) -> bool {
         self.is_connected() && self.peer_disk == DrbdDiskState::UpToDate
     }
+
     /// Returns whether the peer is connected but has no disk, while the local disk is `UpToDate`.
     /// Changes then reach the local disk only.
     pub fn has_diskless_peer(&self) -> bool {

@@ -7,10 +7,8 @@ use crate::fault::FaultCategory;
 use crate::messages::{CoreAction, FailoverStep, OperatorCommand, WitnessVerb};
 use crate::observation::{DrbdDiskState, DrbdRole, Millis, NodeObservation};
 use crate::reconcile::RoleJob;
-use crate::votes::QueryPurpose;
-
-/// How long an operator's confirmation lets a standby become Primary without the witnesses.
-const FORCED_VOTES_VALIDITY_MS: Millis = 600_000;
+use crate::timeouts::{FORCED_VOTES_VALIDITY_MS, RESTART_PAUSE_MS};
+use crate::votes::{AT_ONCE, QueryPurpose};
 
 impl FailoverCore {
     /// Returns whether automatic failover is paused: by a hold, by a requested restart of
@@ -18,6 +16,7 @@ impl FailoverCore {
     pub fn is_paused(&self) -> bool {
         self.externally_controlled || self.has_pause_timer(self.now)
     }
+
     /// Returns whether a hold or a requested restart of mfsmaster is in force at the uptime `now`.
     fn has_pause_timer(&self, now: Millis) -> bool {
         now < self.runtime.hold_until || now < self.runtime.restarting_until
@@ -39,6 +38,7 @@ impl FailoverCore {
         let primary = require(observed.is_primary(), RefusalReason::NotPrimary);
         let in_sync = require(observed.is_in_sync(), RefusalReason::NotInSync);
         let not_paused = require(!self.has_pause_timer(now), RefusalReason::Paused);
+
         match command {
             OperatorCommand::BeginSwitchover(_) => {
                 primary.and(in_sync).and(not_paused)?;
@@ -64,9 +64,11 @@ impl FailoverCore {
             ),
             // A connected peer without a disk cannot serve, but may still hold the votes.
             OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses => {
-                let cannot_serve = !observed.is_connected()
-                    || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer());
-                require(cannot_serve, RefusalReason::PeerConnected)?;
+                let is_peer_diskless_standby =
+                    observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer();
+                let peer_cannot_serve = !observed.is_connected() || is_peer_diskless_standby;
+                require(peer_cannot_serve, RefusalReason::PeerConnected)?;
+
                 // The votes of an earlier list would not keep the peer from winning those of the
                 // current one when it returns.
                 let is_pointless =
@@ -81,10 +83,7 @@ impl FailoverCore {
             }
             OperatorCommand::ReleaseVotes => in_sync,
             OperatorCommand::DiscardRolledBackDisk | OperatorCommand::KeepRolledBackDisk => {
-                require(
-                    self.persistent.rolled_back_offset.is_some(),
-                    RefusalReason::NotRolledBack,
-                )?;
+                require(self.is_disk_rolled_back(), RefusalReason::NotRolledBack)?;
                 require(self.can_repair_rollback(observed), RefusalReason::Busy)
             }
             OperatorCommand::EndSwitchover
@@ -97,56 +96,35 @@ impl FailoverCore {
     /// Executes an operator's command if the node's state allows it. Otherwise reports a refusal
     /// and changes nothing.
     pub(crate) fn on_operator_command(&mut self, command: OperatorCommand) {
-        let now = self.now;
-        let observed = self.observed;
-        if let Err(reason) = self.check_operator_command(now, &observed, command) {
+        if let Err(reason) = self.check_operator_command(self.now, &self.observed, command) {
             return self.emit(CoreAction::Report(StatusEvent::CommandRefused(reason)));
         }
+
         match command {
-            OperatorCommand::BeginSwitchover(duration) => {
-                self.runtime.yield_until = now + duration;
-                self.runtime.keep_serving_until =
-                    now + duration + self.timeouts.reelection_timeout();
-                self.set_healthy(false);
-            }
+            OperatorCommand::BeginSwitchover(duration) => self.begin_switchover(duration),
             OperatorCommand::CommitSwitchover => {
                 self.runtime.keep_serving_until = 0;
                 self.reconcile();
             }
-            OperatorCommand::EndSwitchover => {
-                self.runtime.yield_until = 0;
-                // If the peer was not elected, this node keeps serving until keepalived has elected
-                // it again.
-                self.runtime.keep_serving_until = if now < self.runtime.keep_serving_until {
-                    now + self.timeouts.reelection_timeout()
-                } else {
-                    0
-                };
-            }
+            OperatorCommand::EndSwitchover => self.end_switchover(),
             OperatorCommand::DeclineElection => {
                 self.set_fault(FaultCategory::Other, FaultCause::Declined)
             }
             OperatorCommand::ClearFault => self.clear_faults(),
-            OperatorCommand::Hold(duration) => self.runtime.hold_until = now + duration,
+            OperatorCommand::Hold(duration) => self.runtime.hold_until = self.now + duration,
             OperatorCommand::ReleaseHold => {
                 self.runtime.hold_until = 0;
                 self.reconcile();
             }
-            OperatorCommand::RestartMaster => {
-                self.runtime.restarting_until = now + self.timeouts.stop + 330_000;
-                self.job = Some(RoleJob::Restart(FailoverStep::StopMaster));
-                self.emit(CoreAction::RunStep(FailoverStep::StopMaster));
+            OperatorCommand::RestartMaster => self.begin_master_restart(),
+            OperatorCommand::StayDown => {
+                self.persist_stay_down(true);
+                self.set_healthy(false);
+                self.reconcile();
             }
-            OperatorCommand::StayDown | OperatorCommand::ClearStayDown => {
-                let stay_down = command == OperatorCommand::StayDown;
-                if core::mem::replace(&mut self.persistent.stay_down, stay_down) != stay_down {
-                    self.emit(CoreAction::PersistState);
-                }
-                if stay_down {
-                    self.set_healthy(false);
-                } else {
-                    self.clear_faults();
-                }
+            OperatorCommand::ClearStayDown => {
+                self.persist_stay_down(false);
+                self.clear_faults();
                 self.reconcile();
             }
             OperatorCommand::SeizeVotes => self.seize_votes(),
@@ -157,67 +135,118 @@ impl FailoverCore {
             OperatorCommand::KeepRolledBackDisk => {
                 self.start_rollback_repair(FailoverStep::KeepRolledBackDisk, 0)
             }
-            OperatorCommand::ForceWithoutWitnesses => {
-                self.fence_refused_until = 0;
-                self.runtime.fault = None;
-                self.persistent.votes_forced = true;
-                self.persistent.data_uncertain = false;
-                self.runtime.forced_votes_until = now + FORCED_VOTES_VALIDITY_MS;
-                let token = self.token_for_claim();
-                self.record_votes(token);
-                if self.pending_fence.is_some() {
-                    self.answer_fence(true);
-                }
-            }
+            OperatorCommand::ForceWithoutWitnesses => self.force_votes(),
             OperatorCommand::AcceptDataLoss | OperatorCommand::MetadataRestored => {
-                self.persistent.data_outdated = false;
-                self.persistent.data_uncertain = false;
-                self.emit(CoreAction::PersistState);
-                if observed.has_diskless_peer() {
-                    self.seize_votes();
-                }
+                self.accept_local_data()
             }
         }
     }
+
+    /// Makes this node unhealthy for `duration`, so that the peer is elected. It keeps serving.
+    fn begin_switchover(&mut self, duration: Millis) {
+        let yield_until = self.now + duration;
+        self.runtime.yield_until = yield_until;
+        self.runtime.keep_serving_until = yield_until + self.timeouts.reelection_timeout();
+        self.set_healthy(false);
+    }
+
+    /// Stops yielding. If the peer was not elected, this node keeps serving until keepalived has
+    /// elected it again.
+    fn end_switchover(&mut self) {
+        self.runtime.yield_until = 0;
+
+        let is_still_serving = self.now < self.runtime.keep_serving_until;
+        self.runtime.keep_serving_until =
+            if is_still_serving { self.now + self.timeouts.reelection_timeout() } else { 0 };
+    }
+
+    /// Pauses failover, and stops mfsmaster in order to start it again.
+    fn begin_master_restart(&mut self) {
+        self.runtime.restarting_until = self.now + self.timeouts.stop + RESTART_PAUSE_MS;
+        self.job = Some(RoleJob::Restart(FailoverStep::StopMaster));
+        self.emit(CoreAction::RunStep(FailoverStep::StopMaster));
+    }
+
+    fn persist_stay_down(&mut self, stay_down: bool) {
+        if self.persistent.stay_down != stay_down {
+            self.persistent.stay_down = stay_down;
+            self.emit(CoreAction::PersistState);
+        }
+    }
+
+    /// Records the votes as held without asking the witnesses, and grants a pending fence request.
+    fn force_votes(&mut self) {
+        self.fence_refused_until = 0;
+        self.runtime.fault = None;
+        self.persistent.data_uncertain = false;
+
+        self.persistent.votes_forced = true;
+        self.runtime.forced_votes_until = self.now + FORCED_VOTES_VALIDITY_MS;
+        let token = self.token_for_claim();
+        self.record_votes(token);
+
+        if self.pending_fence.is_some() {
+            self.answer_fence(true);
+        }
+    }
+
+    /// Clears the markers for outdated and uncertain data, and seizes the votes from a diskless
+    /// peer.
+    fn accept_local_data(&mut self) {
+        self.persistent.data_outdated = false;
+        self.persistent.data_uncertain = false;
+        self.emit(CoreAction::PersistState);
+
+        if self.observed.has_diskless_peer() {
+            self.seize_votes();
+        }
+    }
+
     /// Reconciles the node at the first tick after a hold, so that one that expires has the same
     /// effect as one that is released.
     pub(crate) fn reconcile_after_hold(&mut self) {
         let is_on_hold = self.now < self.runtime.hold_until;
-        if core::mem::replace(&mut self.was_on_hold, is_on_hold) && !is_on_hold {
+        let has_hold_ended = self.was_on_hold && !is_on_hold;
+        self.was_on_hold = is_on_hold;
+
+        if has_hold_ended {
             self.reconcile();
         }
     }
+
     /// Withdraws an operator's confirmation from a standby after a reboot, or after its time. The
     /// witnesses may vote for the peer by then.
     pub(crate) fn expire_forced_votes(&mut self) {
-        if self.persistent.votes_forced
-            && !self.observed.is_primary()
-            && self.now >= self.runtime.forced_votes_until
-        {
+        let has_expired = self.now >= self.runtime.forced_votes_until;
+        if self.persistent.votes_forced && has_expired && !self.observed.is_primary() {
             self.persistent.votes_forced = false;
             self.emit(CoreAction::PersistState);
         }
     }
+
     /// Ends the current fault, and lets the backoff of faults start from its beginning.
     fn clear_faults(&mut self) {
         self.runtime.fault = None;
         self.runtime.fault_history = (0, 0);
     }
+
     /// Clears any fault or cached refusal, and takes the witnesses' votes even if the peer holds
     /// them.
     fn seize_votes(&mut self) {
         self.fence_refused_until = 0;
         self.runtime.fault = None;
+
         let token = self.token_for_claim();
         self.schedule_vote_cleanup();
         self.query_witnesses(
             QueryPurpose::Seize,
             WitnessVerb::Seize,
             token,
-            0,
+            AT_ONCE,
             self.timeouts.witness,
         );
     }
+
     /// Handles the witnesses' answer to a seizure. With votes that an operator has granted, this
     /// node serves the data that it has.
     pub(crate) fn on_seize_finished(&mut self, granted: bool) {
@@ -239,6 +268,7 @@ impl FailoverCore {
             self.observed.has_up_to_date_peer() && self.observed.peer_role != DrbdRole::Primary;
         self.now < self.runtime.yield_until && peer_can_take_over
     }
+
     /// Clears the switchover's timer once this node no longer yields, so that it cannot take effect
     /// again.
     pub(crate) fn expire_yield(&mut self) {

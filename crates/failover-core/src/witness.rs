@@ -69,65 +69,83 @@ pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
     request: VoteRequest<Node, Token>,
     is_newer_token: impl Fn(Token, Token) -> bool,
 ) -> WitnessDecision<Node, Token> {
-    let VoteRequest { node, verb, token, context } = request;
     // A master of an older release cannot bring a witness up to date, so for it a missing record
     // still means that nobody has the vote.
     let before = stored.unwrap_or(WitnessRecord::UNUSED);
     let mut record = before;
-    if let Some(context) = context
-        && (stored.is_none()
-            || record == WitnessRecord::DAMAGED
-            || record.revision < context.known_revision)
+    if let Some(context) = request.context
+        && has_lost_state(stored, context)
     {
-        let revision =
-            record.revision.max(context.known_revision).saturating_add(REVISION_GAP_AFTER_LOSS);
+        let highest_revision = record.revision.max(context.known_revision);
+        let revision = highest_revision.saturating_add(REVISION_GAP_AFTER_LOSS);
         record = WitnessRecord { vote: None, revision, abstains: true };
     }
 
     // A second loss can lead to the same revision as the first, so the request that reveals a loss
     // never ends it.
-    let is_recovered = verb == WitnessVerb::Seize
-        || (record == before
-            && context.is_some_and(|context| context.recovers_revision == Some(record.revision)));
-    if record.abstains && !is_recovered {
+    let reveals_loss = record != before;
+    let recovers_revision = request.context.and_then(|context| context.recovers_revision);
+    let is_recovered = !reveals_loss && recovers_revision == Some(record.revision);
+    let ends_abstention = is_recovered || request.verb == WitnessVerb::Seize;
+    if record.abstains && !ends_abstention {
         return WitnessDecision {
             verdict: WitnessVerdict::Abstained,
             record,
-            must_write: record != before,
+            must_write: reveals_loss,
         };
     }
 
-    let own_token = record.vote.filter(|(holder, _)| *holder == node).map(|(_, token)| token);
-    // A request that a slow network delivers late must not replace the token of a newer claim.
-    let claimed_vote =
-        Some((node, own_token.filter(|held| is_newer_token(*held, token)).unwrap_or(token)));
-    let is_rolled_back = context
-        .and_then(|context| context.report)
-        .is_some_and(|report| known_report.contradicts(report));
-    let (granted, vote) = match verb {
-        WitnessVerb::Get | WitnessVerb::ReportInSync => (true, record.vote),
-        WitnessVerb::Seize => (true, claimed_vote),
-        WitnessVerb::Claim | WitnessVerb::Hold
-            if own_token.is_some() || (record.vote.is_none() && !is_rolled_back) =>
-        {
-            (true, claimed_vote)
-        }
-        WitnessVerb::Claim | WitnessVerb::Hold => (false, record.vote),
-        WitnessVerb::Release if own_token == Some(token) => (true, None),
-        WitnessVerb::Release => (own_token.is_none(), record.vote),
-    };
-
+    let (granted, vote) = apply_request(record.vote, known_report, request, is_newer_token);
     if record.abstains || vote != record.vote {
-        record =
-            WitnessRecord { vote, revision: record.revision.saturating_add(1), abstains: false };
+        let revision = record.revision.saturating_add(1);
+        record = WitnessRecord { vote, revision, abstains: false };
     }
 
     // A repeated claim is written again, because the process that wrote it first may have ended
     // before the record was durable.
-    let is_promise =
-        granted && matches!(verb, WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize);
+    let is_claim =
+        matches!(request.verb, WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize);
+    let must_write = (granted && is_claim) || record != before;
+
     let verdict = if granted { WitnessVerdict::Granted } else { WitnessVerdict::Refused };
-    WitnessDecision { verdict, record, must_write: is_promise || record != before }
+    WitnessDecision { verdict, record, must_write }
+}
+
+/// Returns whether the witness's record is missing, damaged, or older than the master remembers.
+fn has_lost_state<Node: Eq, Token: Eq>(
+    stored: Option<WitnessRecord<Node, Token>>,
+    context: RequestContext,
+) -> bool {
+    let Some(record) = stored else { return true };
+    record == WitnessRecord::DAMAGED || record.revision < context.known_revision
+}
+
+/// Returns whether a witness with this `vote` grants the request, and its vote afterwards.
+fn apply_request<Node: Copy + Eq, Token: Copy + Eq>(
+    vote: Option<(Node, Token)>,
+    known_report: MasterReport,
+    request: VoteRequest<Node, Token>,
+    is_newer_token: impl Fn(Token, Token) -> bool,
+) -> (bool, Option<(Node, Token)>) {
+    let VoteRequest { node, verb, token, context } = request;
+    let own_token = vote.filter(|(holder, _)| *holder == node).map(|(_, token)| token);
+
+    // A request that a slow network delivers late must not replace the token of a newer claim.
+    let newest_token = own_token.filter(|held| is_newer_token(*held, token)).unwrap_or(token);
+    let claimed_vote = Some((node, newest_token));
+
+    let report = context.and_then(|context| context.report);
+    let is_rolled_back = report.is_some_and(|report| known_report.contradicts(report));
+    let may_claim = own_token.is_some() || (vote.is_none() && !is_rolled_back);
+
+    match verb {
+        WitnessVerb::Get | WitnessVerb::ReportInSync => (true, vote),
+        WitnessVerb::Seize => (true, claimed_vote),
+        WitnessVerb::Claim | WitnessVerb::Hold if may_claim => (true, claimed_vote),
+        WitnessVerb::Claim | WitnessVerb::Hold => (false, vote),
+        WitnessVerb::Release if own_token == Some(token) => (true, None),
+        WitnessVerb::Release => (own_token.is_none(), vote),
+    }
 }
 
 #[cfg(test)]

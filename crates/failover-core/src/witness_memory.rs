@@ -7,14 +7,16 @@ use alloc::vec::Vec;
 use crate::FailoverCore;
 use crate::messages::{CoreAction, RequestContext, WitnessReply};
 use crate::observation::Millis;
+use crate::timeouts::{IN_SYNC_PROOF_MS, REVISION_SAVE_INTERVAL_MS};
 use crate::votes::QueryPurpose;
 
-/// How long the masters must stay in sync after a witness was seen abstaining. DRBD notices a lost
-/// peer sooner, so they really were in sync after the witness lost its state, and any vote that it
-/// has forgotten is not needed.
-const IN_SYNC_PROOF_MS: Millis = 5_000;
-/// The shortest time between two writes of the persistent state for new revisions alone.
-const REVISION_SAVE_INTERVAL_MS: Millis = 10_000;
+/// A witness that abstains.
+struct Abstention {
+    witness: u8,
+    revision: u64,
+    /// When the witness was first seen abstaining at this revision.
+    since: Millis,
+}
 
 /// What the core has learnt about the witnesses since the HA agent started.
 #[derive(Default)]
@@ -23,12 +25,11 @@ pub(crate) struct WitnessMemory {
     revisions: Vec<u64>,
     has_unsaved_revisions: bool,
     next_save_at: Millis,
-    /// Each witness that abstains, with its revision and the time at which that was first seen.
-    abstentions: Vec<(u8, u64, Millis)>,
+    abstentions: Vec<Abstention>,
     /// Whether a witness was seen without any vote while this node held the votes.
     pub is_held_vote_missing: bool,
     /// Since when the masters have been in sync without interruption.
-    pub in_sync_since: Option<Millis>,
+    in_sync_since: Option<Millis>,
 }
 
 /// Raises the entry `index` of `revisions` to at least `revision`.
@@ -46,33 +47,51 @@ impl FailoverCore {
         lookup(&self.witness_memory.revisions).max(lookup(&self.persistent.witness_revisions))
     }
 
+    /// Records since when the masters have been in sync. A stall of this machine restarts that
+    /// time.
+    pub(crate) fn track_time_in_sync(&mut self, stalled_for: Millis) {
+        let memory = &mut self.witness_memory;
+        if !self.observed.is_in_sync() {
+            memory.in_sync_since = None;
+        } else if memory.in_sync_since.is_none() || stalled_for != 0 {
+            memory.in_sync_since = Some(self.now);
+        }
+    }
+
     /// Returns what accompanies a request to one witness.
-    ///
-    /// Only a master that knows who is entitled to the votes may end an abstention: one that is in
-    /// sync with its peer, or one that serves with the votes and has proved that it was not rolled
-    /// back.
     pub(crate) fn request_context(&self, purpose: QueryPurpose, witness: u8) -> RequestContext {
-        let memory = &self.witness_memory;
-        let may_recover = |abstains_since: Millis| match purpose {
-            QueryPurpose::Cleanup => memory
-                .in_sync_since
-                .is_some_and(|since| self.now >= since.max(abstains_since) + IN_SYNC_PROOF_MS),
+        let recovers_revision = self
+            .abstention_of(witness)
+            .filter(|abstention| self.may_end_abstention(purpose, abstention))
+            .map(|abstention| abstention.revision);
+
+        RequestContext {
+            known_revision: self.known_revision(witness),
+            recovers_revision,
+            report: self.own_report(),
+        }
+    }
+
+    fn abstention_of(&self, witness: u8) -> Option<&Abstention> {
+        self.witness_memory.abstentions.iter().find(|abstention| abstention.witness == witness)
+    }
+
+    /// Returns whether a query may end an abstention.
+    ///
+    /// Only a master that knows who is entitled to the votes may do so: one that is in sync with
+    /// its peer, or one that serves with the votes and has proved that it was not rolled back.
+    fn may_end_abstention(&self, purpose: QueryPurpose, abstention: &Abstention) -> bool {
+        match purpose {
+            QueryPurpose::Cleanup => {
+                let Some(in_sync_since) = self.witness_memory.in_sync_since else { return false };
+                self.now >= in_sync_since.max(abstention.since) + IN_SYNC_PROOF_MS
+            }
             QueryPurpose::RefreshVotes => {
                 self.runtime.rollback_check.confirmed
                     && self.pending_fence.is_none()
                     && !self.runtime.votes_lost_to_peer
             }
             _ => false,
-        };
-
-        let recovered = memory
-            .abstentions
-            .iter()
-            .find(|(abstaining, _, since)| *abstaining == witness && may_recover(*since));
-        RequestContext {
-            known_revision: self.known_revision(witness),
-            recovers_revision: recovered.map(|(_, revision, _)| *revision),
-            report: self.own_report(),
         }
     }
 
@@ -83,49 +102,56 @@ impl FailoverCore {
             WitnessReply::Abstained { .. }
                 | WitnessReply::Answered { own_token: None, held_by_other: false, .. }
         );
-        let memory = &mut self.witness_memory;
-        memory.is_held_vote_missing =
-            self.persistent.held_votes.is_some() && (memory.is_held_vote_missing || has_no_vote);
+        let is_vote_missing = self.witness_memory.is_held_vote_missing || has_no_vote;
+        self.witness_memory.is_held_vote_missing = self.holds_votes() && is_vote_missing;
+
         match reply {
             WitnessReply::Silent => {}
             WitnessReply::Abstained { revision } => {
-                let abstentions = &mut self.witness_memory.abstentions;
-                if !abstentions
-                    .iter()
-                    .any(|(abstaining, known, _)| (*abstaining, *known) == (witness, revision))
-                {
-                    abstentions.retain(|(abstaining, ..)| *abstaining != witness);
-                    abstentions.push((witness, revision, self.now));
-                }
+                self.remember_abstention(witness, revision);
                 self.schedule_vote_cleanup();
                 self.schedule_vote_refresh();
             }
             WitnessReply::Answered { own_token, held_by_other, revision, known_report, .. } => {
-                self.witness_memory.abstentions.retain(|(abstaining, ..)| *abstaining != witness);
+                self.forget_abstention(witness);
                 // A witness that forgets a release only keeps a vote too long, which its holder
                 // cleans up.
-                if (own_token.is_some() || held_by_other) && revision > self.known_revision(witness)
-                {
-                    raise_revision(
-                        &mut self.witness_memory.revisions,
-                        usize::from(witness),
-                        revision,
-                    );
-                    self.witness_memory.has_unsaved_revisions = true;
+                if own_token.is_some() || held_by_other {
+                    self.remember_revision(witness, revision);
                 }
                 self.compare_with_known_report(known_report);
             }
         }
     }
 
+    fn remember_abstention(&mut self, witness: u8, revision: u64) {
+        let is_known = self.abstention_of(witness).is_some_and(|known| known.revision == revision);
+        if !is_known {
+            self.forget_abstention(witness);
+            self.witness_memory.abstentions.push(Abstention { witness, revision, since: self.now });
+        }
+    }
+
+    fn forget_abstention(&mut self, witness: u8) {
+        self.witness_memory.abstentions.retain(|abstention| abstention.witness != witness);
+    }
+
+    fn remember_revision(&mut self, witness: u8, revision: u64) {
+        if revision > self.known_revision(witness) {
+            raise_revision(&mut self.witness_memory.revisions, usize::from(witness), revision);
+            self.witness_memory.has_unsaved_revisions = true;
+        }
+    }
+
     /// Persists new revisions, so that they survive a reboot. Called at each tick.
     pub(crate) fn save_witness_revisions(&mut self) {
-        if self.witness_memory.has_unsaved_revisions && self.now >= self.witness_memory.next_save_at
-        {
+        let memory = &self.witness_memory;
+        if memory.has_unsaved_revisions && self.now >= memory.next_save_at {
             self.copy_revisions_to_persistent_state();
             self.emit(CoreAction::PersistState);
         }
     }
+
     /// Puts the remembered revisions into the persistent state. The caller persists it.
     pub(crate) fn copy_revisions_to_persistent_state(&mut self) {
         let memory = &mut self.witness_memory;

@@ -37,10 +37,20 @@ impl WitnessSet {
     pub fn members(self) -> WitnessMask {
         self.lists().fold(0, |all, list| all | list)
     }
+
+    /// Returns the index of each witness that is in any of the lists.
+    pub(crate) fn member_indices(self) -> impl Iterator<Item = u8> {
+        let members = self.members();
+        (0..128)
+            .take_while(move |index| members >> index != 0)
+            .filter(move |index| (members >> index) & 1 == 1)
+    }
+
     /// Returns the current list, followed by all older ones that still count.
     fn lists(self) -> impl Iterator<Item = WitnessMask> {
         [self.current].into_iter().chain(self.previous).chain(self.older.iter().copied())
     }
+
     /// Counts the replies to a query, separately for each list. An empty list grants the request
     /// only if this node `is_primary`. Without any witness nothing is granted.
     pub fn tally(
@@ -52,6 +62,7 @@ impl WitnessSet {
         let has_witnesses = self.members() != 0;
         let mut tally =
             VoteTally { granted: has_witnesses, refused: false, quorate: has_witnesses };
+
         for list in self.lists() {
             if list == 0 {
                 // With an empty list the active master may continue, and the standby may not take
@@ -59,6 +70,7 @@ impl WitnessSet {
                 tally.granted &= is_primary;
                 continue;
             }
+
             let is_majority =
                 |votes: WitnessMask| (list & votes).count_ones() * 2 > list.count_ones();
             tally.granted &= is_majority(granted_by);
