@@ -9,7 +9,15 @@ use super::error::ActionError;
 use super::interrupt::InterruptFlag;
 use super::program;
 use super::script::{self, FILE_CHANGED};
-use crate::step::{ActionCommand, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
+use crate::step::{
+    ActionCommand, ActionGuard, ActionKind, ActionProgress, GuardFailurePolicy, HostAction,
+};
+
+/// The limits for the timeout of one attempt of a polling action.
+const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many lines of a failed command's output are shown.
+const OUTPUT_TAIL_LINES: usize = 12;
 
 /// How an action ended successfully.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,30 +62,26 @@ pub fn execute_batch(
         };
     }
 
-    let mut output = match transport
-        .run(&script::build_write_request(actions.iter().filter_map(script::as_plain_write)))
-    {
+    let request = script::build_write_request(actions.iter().filter_map(script::as_plain_write));
+    let mut output = match transport.run(&request) {
         Ok(output) => output,
         Err(error) => return (Vec::new(), Some(error.into())),
     };
-    let count = if output.success() {
+
+    let written = if output.success() {
         actions.len()
     } else {
         script::take_written_count(&mut output.stderr)
     };
-    let error = actions.get(count).and_then(|action| classify_output(action, &output).err());
-    (vec![ActionOutcome::Changed; count], error)
+    let error = actions.get(written).and_then(|action| classify_output(action, &output).err());
+    (vec![ActionOutcome::Changed; written], error)
 }
 
 /// Returns how many of the leading actions can be executed by one remote command: a series of plain
 /// file writes, or otherwise one action.
 pub fn batch_len(actions: &[HostAction]) -> usize {
-    actions
-        .iter()
-        .take_while(|action| script::as_plain_write(action).is_some())
-        .count()
-        .max(1)
-        .min(actions.len())
+    let leading_writes = actions.iter().map_while(script::as_plain_write).count();
+    leading_writes.max(1).min(actions.len())
 }
 
 /// Executes an action and returns its standard output. A polling action returns an empty string.
@@ -127,14 +131,7 @@ fn classify_output(
     }
 
     let stderr = output.stderr_text();
-    let mut markers = action
-        .guards
-        .iter()
-        .enumerate()
-        .map(|(index, guard)| (guard, script::guard_failure_marker(index)));
-    if let Some((guard, marker)) =
-        markers.find(|(_, marker)| stderr.lines().any(|line| line == marker))
-    {
+    if let Some((guard, marker)) = find_failed_guard(action, &stderr) {
         return match guard.on_failure {
             GuardFailurePolicy::Skip => Ok(ActionOutcome::Skipped(guard.description.clone())),
             GuardFailurePolicy::Stop => Err(ActionError::PreconditionFailed {
@@ -155,6 +152,18 @@ fn classify_output(
     })
 }
 
+/// Returns the guard whose failure is reported in `stderr`, and the line that reports it.
+fn find_failed_guard<'a>(
+    action: &'a HostAction,
+    stderr: &str,
+) -> Option<(&'a ActionGuard, String)> {
+    action.guards.iter().enumerate().find_map(|(index, guard)| {
+        let marker = script::guard_failure_marker(index);
+        let has_failed = stderr.lines().any(|line| line == marker);
+        has_failed.then_some((guard, marker))
+    })
+}
+
 /// Repeats the command of an action at the given interval until it succeeds.
 ///
 /// Fails when the deadline passes, when the operator interrupts, or when the command has returned
@@ -171,44 +180,35 @@ fn poll_until_success(
     let deadline = Instant::now() + run.timeout;
     let mut last_note = String::new();
     let mut hopeless_time = Duration::ZERO;
-    let mut since = Instant::now();
+    let mut previous_attempt_at = Instant::now();
+
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        request.timeout = left.clamp(Duration::from_secs(1), Duration::from_secs(60));
+        request.timeout = left.clamp(MIN_ATTEMPT_TIMEOUT, MAX_ATTEMPT_TIMEOUT);
         let output = match transport.run(&request) {
             Err(RemoteError::Timeout { .. }) => None,
             other => Some(other?),
         };
+
         if let Some(output) = &output {
-            if run.shows_resync
-                && let Some(now) = ActionProgress::from_drbd_status(&output.stdout_text())
-            {
-                progress(now);
-            }
-            if run.shows_status_line && !output.success() {
-                let now = output.stdout_text().lines().next().unwrap_or_default().to_owned();
-                if now != last_note {
-                    last_note.clone_from(&now);
-                    progress(ActionProgress { fraction: None, note: now });
-                }
-            }
+            report_progress(run, output, &mut last_note, progress);
 
             let hopeless_timeout = match &output.exit {
                 CommandExit::Code(code) => run.fatal_codes.get(code),
                 CommandExit::Signal(_) => None,
             };
             if hopeless_timeout.is_some() {
-                hopeless_time += since.elapsed();
+                hopeless_time += previous_attempt_at.elapsed();
             }
+            let may_retry = hopeless_timeout.is_none_or(|timeout| hopeless_time < *timeout);
+
             match classify_output(action, output) {
-                Err(ActionError::Command { .. })
-                    if hopeless_timeout
-                        .is_none_or(|hopeless_timeout| hopeless_time < *hopeless_timeout) => {}
-                deadline => return deadline,
+                Err(ActionError::Command { .. }) if may_retry => {}
+                result => return result,
             }
         }
 
-        since = Instant::now();
+        previous_attempt_at = Instant::now();
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             let output = output.map(|o| output_tail(&o)).unwrap_or_default();
@@ -223,6 +223,29 @@ fn poll_until_success(
     }
 }
 
+/// Reports the progress that one attempt of a polling action shows. A status line is reported only
+/// if it differs from `last_note`, which it then replaces.
+fn report_progress(
+    run: &ActionCommand,
+    output: &CommandOutput,
+    last_note: &mut String,
+    progress: &dyn Fn(ActionProgress),
+) {
+    if run.shows_resync
+        && let Some(resync) = ActionProgress::from_drbd_status(&output.stdout_text())
+    {
+        progress(resync);
+    }
+
+    if run.shows_status_line && !output.success() {
+        let note = output.stdout_text().lines().next().unwrap_or_default().to_owned();
+        if note != *last_note {
+            last_note.clone_from(&note);
+            progress(ActionProgress { fraction: None, note });
+        }
+    }
+}
+
 fn format_exit_status(exit: &CommandExit) -> String {
     match exit {
         CommandExit::Code(code) => format!("exit status {code}"),
@@ -230,13 +253,13 @@ fn format_exit_status(exit: &CommandExit) -> String {
     }
 }
 
-/// Returns the last 12 non-blank lines of standard error, or of standard output if standard error
+/// Returns the last non-blank lines of standard error, or of standard output if standard error
 /// is blank.
 fn output_tail(output: &CommandOutput) -> String {
     let stderr = output.stderr_text();
     let text = if stderr.trim().is_empty() { output.stdout_text() } else { stderr };
     let lines: Vec<&str> = text.lines().filter(|l| !l.trim().is_empty()).collect();
-    lines[lines.len().saturating_sub(12)..].join("\n")
+    lines[lines.len().saturating_sub(OUTPUT_TAIL_LINES)..].join("\n")
 }
 
 #[cfg(test)]
@@ -339,7 +362,8 @@ mod tests {
 
         let error = run("false", "true").unwrap_err();
         assert!(
-            matches!(&error, ActionError::PreconditionFailed { because, found } if because == "it is safe" && found.trim().is_empty()),
+            matches!(&error, ActionError::PreconditionFailed { because, found }
+                if because == "it is safe" && found.trim().is_empty()),
             "{error:?}"
         );
         assert!(!file.exists());

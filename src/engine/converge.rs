@@ -76,7 +76,8 @@ pub fn converge_cluster(
     sink: EventSink,
 ) -> Result<ConvergeResult> {
     let mut total = HostResults::new();
-    let shown = if job.plan.is_empty() { Vec::new() } else { job.plan.notes.clone() };
+    let shown_notes = if job.plan.is_empty() { Vec::new() } else { job.plan.notes.clone() };
+
     for pass in 1..=MAX_PASSES {
         let results = run::execute_plan(&job.plan, fleet, interrupt, sink);
         let acted: BTreeSet<String> = results
@@ -84,9 +85,11 @@ pub fn converge_cluster(
             .filter(|(_, r)| may_have_changed(r))
             .map(|(node, _)| node.clone())
             .collect();
-        let progress = results.values().any(|r| !r.done.is_empty());
+        let has_progressed = results.values().any(|r| !r.done.is_empty());
         run::merge_results(&mut total, results);
-        if acted.is_empty() || interrupt.is_requested() || (pass > 1 && !progress) {
+
+        let is_stuck = pass > 1 && !has_progressed;
+        if acted.is_empty() || interrupt.is_requested() || is_stuck {
             break;
         }
 
@@ -107,6 +110,7 @@ pub fn converge_cluster(
             actions_left = job.plan.len(),
             "verified the result by planning again"
         );
+
         clear_resolved_failures(&mut total, &job.plan);
         if job.plan.is_empty() {
             record_unverified_hosts(&mut total, &job.plan);
@@ -117,19 +121,19 @@ pub fn converge_cluster(
         }
     }
 
-    let notes = job.plan.notes.into_iter().filter(|note| !shown.contains(note)).collect();
+    let notes = job.plan.notes.into_iter().filter(|note| !shown_notes.contains(note)).collect();
     Ok(ConvergeResult { hosts: total, notes })
 }
 
 /// Returns whether the last reachable master was lost, and with it the operator lock. Another
 /// operator may then be working on the chunkservers and clients.
 fn has_lost_operator_lock(cluster: &Cluster, before: &ClusterState, now: &ClusterState) -> bool {
-    let any = |state: &ClusterState| {
+    let reaches_a_master = |state: &ClusterState| {
         cluster
             .nodes_with_role(NodeRole::Master)
             .any(|master| facts_of(state, &master.name).is_some())
     };
-    any(before) && !any(now)
+    reaches_a_master(before) && !reaches_a_master(now)
 }
 
 /// Records an unclear result for each master, with the reason why it cannot be observed. A more
@@ -161,12 +165,11 @@ fn clear_resolved_failures(total: &mut HostResults, plan: &ClusterPlan) {
         let is_converged = plan.host(node).is_some_and(|h| {
             h.unknown.is_none() && h.first_refusal().is_none() && h.actions().next().is_none()
         });
-        if is_converged
-            && result
-                .stopped
-                .as_ref()
-                .is_some_and(|s| matches!(s.kind, StopKind::Failed | StopKind::Unclear))
-        {
+        let has_failed = result
+            .stopped
+            .as_ref()
+            .is_some_and(|stop| matches!(stop.kind, StopKind::Failed | StopKind::Unclear));
+        if is_converged && has_failed {
             result.stopped = None;
         }
     }
@@ -176,10 +179,11 @@ fn clear_resolved_failures(total: &mut HostResults, plan: &ClusterPlan) {
 /// Its plan is empty, but that does not prove that it is in the desired state.
 fn record_unverified_hosts(total: &mut HostResults, plan: &ClusterPlan) {
     for host in &plan.hosts {
-        let changed = total
-            .get_mut(&host.node)
-            .filter(|result| result.stopped.is_none() && !result.done.is_empty());
-        if let (Some(reason), Some(result)) = (&host.unknown, changed) {
+        let Some(reason) = &host.unknown else { continue };
+        let Some(result) = total.get_mut(&host.node) else { continue };
+
+        let was_changed = !result.done.is_empty();
+        if was_changed && result.stopped.is_none() {
             let reason =
                 format!("the node was changed, but could not be checked afterwards: {reason}");
             result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Unclear, reason));

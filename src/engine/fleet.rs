@@ -1,8 +1,9 @@
 //! Keeps one connection per host across observing, acting and observing again, and runs work on
 //! hosts in parallel. Start with [`Fleet`].
 
+mod workers;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,7 @@ use crate::survey;
 /// How long to wait for released locks to become free. A busy node may need seconds to write its
 /// journal.
 const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
+const LOCK_RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The connections to the nodes of a cluster, with a limit on how many hosts are worked on at once.
 pub struct Fleet<'a> {
@@ -52,6 +54,7 @@ impl<'a> Fleet<'a> {
             .into_iter()
             .map(|n| (n, self.slots.remove(&n.name).unwrap_or_default()))
             .collect();
+
         let connector = self.connector;
         let semaphore = &self.jobs;
         let work = &|node: &Node, slot: &mut ConnectionSlot| {
@@ -62,30 +65,7 @@ impl<'a> Fleet<'a> {
             result
         };
 
-        let active = &ActiveWorkers { count: Mutex::new(taken.len()), done: Condvar::new() };
-        let idle = &mut self.slots;
-        let barrier = &StartBarrier::default();
-        let results = thread::scope(|scope| {
-            let held = barrier.0.lock();
-            let mut workers = Vec::new();
-            for (node, slot) in &mut taken {
-                workers.push(scope.spawn(move || {
-                    barrier.wait();
-                    (node.name.clone(), active.run_then_keep_alive(slot, |slot| work(node, slot)))
-                }));
-            }
-
-            if idle.values_mut().any(|slot| slot.transport().is_some()) {
-                scope.spawn(move || active.keep_alive(idle.values_mut()));
-            }
-            drop(held);
-            workers
-                .into_iter()
-                .map(|worker| {
-                    worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-                })
-                .collect()
-        });
+        let results = workers::run_workers(&mut taken, &mut self.slots, work);
         self.slots.extend(taken.into_iter().map(|(node, slot)| (node.name.clone(), slot)));
         results
     }
@@ -122,7 +102,8 @@ impl<'a> Fleet<'a> {
         let connector = self.connector;
         self.for_each_host(hosts, |node, slot, semaphore| {
             semaphore.with_permit(|| {
-                query(node, slot.connect(connector, node).map_err(|e| e.to_string())?)
+                let transport = slot.connect(connector, node).map_err(|error| error.to_string())?;
+                query(node, transport)
             })
         })
     }
@@ -171,8 +152,8 @@ impl<'a> Fleet<'a> {
         let connector = self.connector;
         self.for_each_host(hosts, |node, slot, semaphore| {
             semaphore.with_permit(|| {
-                ensure_connected(connector, node, slot, sink)
-                    .and_then(|()| survey_host(cluster, node, slot, sink))
+                ensure_connected(connector, node, slot, sink)?;
+                survey_host(cluster, node, slot, sink)
             })
         })
     }
@@ -188,6 +169,7 @@ impl<'a> Fleet<'a> {
         };
         let paths: BTreeMap<String, Vec<String>> =
             hosts.iter().map(|n| (n.clone(), points(n))).filter(|(_, p)| !p.is_empty()).collect();
+
         let names = paths.keys().cloned().collect();
         let results = self.query_hosts(&names, |node, transport| {
             let mount_points = paths.get(&node.name).map(Vec::as_slice).unwrap_or_default();
@@ -207,22 +189,21 @@ impl<'a> Fleet<'a> {
     /// locks are free, so that the next command can start at once. If `changed` is false, that
     /// command does not have to observe twice.
     pub fn release_locks(&mut self, nodes: &[String], changed: bool) {
-        let until = Instant::now() + LOCK_RELEASE_TIMEOUT;
+        let deadline = Instant::now() + LOCK_RELEASE_TIMEOUT;
+        let command = if changed { "end" } else { "unchanged" };
         for node in nodes {
             tracing::debug!(target: "lock", node, changed, "releasing the operator lock");
             // A lost connection has already released its lock.
-            let _ = self
-                .slot(node)
-                .transport()
-                .map(|transport| transport.send_line(if changed { "end" } else { "unchanged" }));
+            let _ = self.slot(node).transport().map(|transport| transport.send_line(command));
         }
 
+        let lock_script_answers = |slot: &mut ConnectionSlot| {
+            slot.transport().is_some_and(|transport| transport.keep_alive().is_ok())
+        };
         for node in nodes {
             let slot = self.slot(node);
-            while Instant::now() < until
-                && slot.transport().is_some_and(|transport| transport.keep_alive().is_ok())
-            {
-                thread::sleep(Duration::from_millis(5));
+            while Instant::now() < deadline && lock_script_answers(slot) {
+                thread::sleep(LOCK_RELEASE_POLL_INTERVAL);
             }
             slot.close();
         }
@@ -241,6 +222,7 @@ impl<'a> Fleet<'a> {
     ) -> ClusterState {
         let cluster = self.cluster;
         let connector = self.connector;
+
         let mut state = self.for_each_host(hosts, |node, slot, semaphore| {
             let reached = semaphore.with_permit(|| ensure_connected(connector, node, slot, sink));
             if !locks.includes(&node.name) {
@@ -269,86 +251,12 @@ impl<'a> Fleet<'a> {
             );
             // A master whose connection is lost no longer has the lock, so nothing may be done
             // there.
-            let to_observe = hosts
-                .iter()
-                .filter(|name| !locks.includes(name) || matches!(state.get(*name), Some(Ok(_))))
-                .cloned()
-                .collect();
+            let has_lost_lock =
+                |name: &str| locks.includes(name) && !matches!(state.get(name), Some(Ok(_)));
+            let to_observe = hosts.iter().filter(|name| !has_lost_lock(name)).cloned().collect();
             state.extend(self.observe(&to_observe, sink));
         }
         state
-    }
-}
-
-/// A barrier that is locked while the worker threads are spawned. Hosts wait for each other, so no
-/// worker may start before all of them exist.
-///
-/// If the system grants too few threads (`ulimit -u`, a container's limit), spawning panics and
-/// poisons the mutex, which ends the waiting workers.
-#[derive(Default)]
-struct StartBarrier(Mutex<()>);
-
-impl StartBarrier {
-    /// Blocks until all workers are spawned, and unwinds if spawning failed.
-    fn wait(&self) {
-        if self.0.lock().is_err() {
-            std::panic::resume_unwind(Box::new("not all threads could be started"));
-        }
-    }
-}
-
-/// Counts the hosts that are still being worked on.
-struct ActiveWorkers {
-    count: Mutex<usize>,
-    done: Condvar,
-}
-
-/// Decrements [`ActiveWorkers`] when dropped, even if the host's work panics.
-struct ActiveWorkerGuard<'a>(&'a ActiveWorkers);
-
-impl Drop for ActiveWorkerGuard<'_> {
-    fn drop(&mut self) {
-        let mut count = self.0.count.lock().unwrap_or_else(PoisonError::into_inner);
-        *count -= 1;
-        // Finished hosts wait for the last one. Waking them for every host would take time
-        // quadratic in the number of hosts.
-        if *count == 0 {
-            self.0.done.notify_all();
-        }
-    }
-}
-
-impl ActiveWorkers {
-    /// Runs one host's work, then keeps its connection alive until all other hosts are done too.
-    fn run_then_keep_alive<T>(
-        &self,
-        slot: &mut ConnectionSlot,
-        work: impl FnOnce(&mut ConnectionSlot) -> T,
-    ) -> T {
-        let guard = ActiveWorkerGuard(self);
-        let result = work(slot);
-        drop(guard);
-        self.keep_alive([slot]);
-        result
-    }
-
-    /// Sends a keep-alive on the given connections every second until no host is being worked on.
-    fn keep_alive<'s>(&self, slots: impl IntoIterator<Item = &'s mut ConnectionSlot>) {
-        let mut slots: Vec<&mut ConnectionSlot> = slots.into_iter().collect();
-        let mut count = self.count.lock().unwrap_or_else(PoisonError::into_inner);
-        while *count > 0 {
-            count = self
-                .done
-                .wait_timeout(count, Duration::from_secs(1))
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
-            drop(count);
-            for slot in &mut slots {
-                // The next user of a dead connection notices the failure.
-                let _ = slot.transport().map(|transport| transport.keep_alive());
-            }
-            count = self.count.lock().unwrap_or_else(PoisonError::into_inner);
-        }
     }
 }
 
@@ -408,14 +316,18 @@ fn ensure_connected(
     if slot.transport().is_some() {
         return Ok(());
     }
+
     let emit = |kind| sink(EngineEvent { node: node.name.clone(), kind });
     emit(EngineEventKind::Connecting);
     let begin = Instant::now();
     if let Err(error) = slot.connect(connector, node) {
         emit(EngineEventKind::Unknown(error.to_string()));
-        error.hint().into_iter().for_each(|hint| emit(EngineEventKind::Hint(hint)));
+        if let Some(hint) = error.hint() {
+            emit(EngineEventKind::Hint(hint));
+        }
         return Err(error.to_string());
     }
+
     emit(EngineEventKind::Connected(begin.elapsed()));
     Ok(())
 }

@@ -86,6 +86,7 @@ pub fn read_recent_runs(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         file => file?,
     };
+
     let length = file.metadata()?.len();
     let mut runs = Vec::new();
     for size in [max_bytes / 16, max_bytes / 4, max_bytes].map(|part| part.min(length)) {
@@ -105,55 +106,64 @@ pub fn parse_runs(mut lines: impl BufRead) -> std::io::Result<(Vec<RecordedRun>,
     let mut unreadable = 0;
     let mut line = Vec::new();
     let mut positions = HashMap::new();
+
     for number in 1_u64.. {
         line.clear();
         let length = lines.by_ref().take(MAX_ENTRY_MIB << 20).read_until(b'\n', &mut line)? as u64;
         if length == 0 {
             break;
         }
-        if line.pop_if(|last| *last == b'\n').is_none() && length == MAX_ENTRY_MIB << 20 {
-            let mut rest = lines.by_ref().take((MAX_LINE_MIB - MAX_ENTRY_MIB) << 20);
-            rest.skip_until(b'\n')?;
-            if rest.limit() > 0 {
-                unreadable += 1;
-                continue;
-            }
-            return Err(std::io::Error::other(format!(
-                "line {number} exceeds the limit of {MAX_LINE_MIB} MiB: delete that line"
-            )));
-        }
 
+        let has_newline = line.pop_if(|last| *last == b'\n').is_some();
+        let is_too_long = !has_newline && length == MAX_ENTRY_MIB << 20;
+        if is_too_long {
+            skip_rest_of_line(&mut lines, number)?;
+            unreadable += 1;
+            continue;
+        }
         if line.is_empty() {
             continue;
         }
-        let entry: serde_json::Result<JournalEntry> =
-            serde_json::from_slice(&line).or_else(|error| {
-                unreadable += 1;
-                // An entry that was cut off by a full disk or a crash has no line feed, so the next
-                // entry follows on the same line.
-                let begin = line
-                    .windows(ENTRY_PREFIX.len())
-                    .rposition(|bytes| bytes == ENTRY_PREFIX)
-                    .ok_or(error)?;
-                serde_json::from_slice(&line[begin..])
-            });
 
+        let entry = serde_json::from_slice(&line).ok().or_else(|| {
+            unreadable += 1;
+            parse_last_entry(&line)
+        });
         match entry {
-            Ok(JournalEntry::Begin(begin)) => {
+            Some(JournalEntry::Begin(begin)) => {
                 positions.insert(begin.run.clone(), runs.len());
                 runs.push(RecordedRun { begin, end: None });
             }
-            Ok(JournalEntry::End(end)) => {
+            Some(JournalEntry::End(end)) => {
                 if let Some(run) =
                     positions.get(&end.run).and_then(|position| runs.get_mut(*position))
                 {
                     run.end = Some(end);
                 }
             }
-            Err(_) => {}
+            None => {}
         }
     }
     Ok((runs, unreadable))
+}
+
+/// Skips the part of line `number` that exceeds [`MAX_ENTRY_MIB`]. Fails at [`MAX_LINE_MIB`].
+fn skip_rest_of_line(lines: impl BufRead, number: u64) -> std::io::Result<()> {
+    let mut rest = lines.take((MAX_LINE_MIB - MAX_ENTRY_MIB) << 20);
+    rest.skip_until(b'\n')?;
+    if rest.limit() == 0 {
+        return Err(std::io::Error::other(format!(
+            "line {number} exceeds the limit of {MAX_LINE_MIB} MiB: delete that line"
+        )));
+    }
+    Ok(())
+}
+
+/// Parses the last entry on a damaged line. An entry that was cut off by a full disk or a crash has
+/// no line feed, so the next entry follows on the same line.
+fn parse_last_entry(line: &[u8]) -> Option<JournalEntry> {
+    let begin = line.windows(ENTRY_PREFIX.len()).rposition(|bytes| bytes == ENTRY_PREFIX)?;
+    serde_json::from_slice(&line[begin..]).ok()
 }
 
 /// Generates a run id from the time in seconds and a random suffix.

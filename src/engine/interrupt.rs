@@ -3,10 +3,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::error::{Error, ErrorKind, Result};
+
+/// The exit status when a second signal ends the process.
+const INTERRUPTED_STATUS: i32 = 130;
+/// How long the end of the process is delayed after SIGINT. A password prompt raises the signal
+/// itself, just before it restores the terminal.
+const TERMINAL_RESTORE_DELAY: Duration = Duration::from_millis(30);
 
 /// Whether the command listens for signals itself, and stops in an orderly way.
 static HAS_LISTENER: AtomicBool = AtomicBool::new(false);
@@ -29,26 +36,19 @@ impl InterruptWatcher {
     /// stays ignored.
     pub fn start(end_process: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
         let is_received = Arc::new(AtomicBool::new(false));
-        if !is_signal_ignored(
-            &std::fs::read_to_string("/proc/self/status").unwrap_or_default(),
-            SIGINT,
-        ) {
-            signal_hook::flag::register_conditional_shutdown(
-                SIGINT,
-                130,
-                Arc::clone(&is_received),
-            )?;
-            signal_hook::flag::register(SIGINT, Arc::clone(&is_received))?;
-            let mut signals = signal_hook::iterator::Signals::new([SIGINT])?;
-            std::thread::Builder::new().spawn(move || {
-                if signals.forever().next().is_some() && !HAS_LISTENER.load(Ordering::SeqCst) {
-                    // A password prompt raises the signal itself, just before it restores the
-                    // terminal.
-                    std::thread::sleep(std::time::Duration::from_millis(30));
-                    end_process();
-                }
-            })?;
+        if process_ignores(SIGINT) {
+            return Ok(Self(is_received));
         }
+
+        install_stop_handlers(SIGINT, &is_received)?;
+        let mut signals = signal_hook::iterator::Signals::new([SIGINT])?;
+        std::thread::Builder::new().spawn(move || {
+            let is_interrupted = signals.forever().next().is_some();
+            if is_interrupted && !HAS_LISTENER.load(Ordering::SeqCst) {
+                std::thread::sleep(TERMINAL_RESTORE_DELAY);
+                end_process();
+            }
+        })?;
         Ok(Self(is_received))
     }
 
@@ -56,8 +56,12 @@ impl InterruptWatcher {
     /// unless the result describes a change.
     pub fn final_result(&self, result: Result<()>) -> Result<()> {
         let keeps_result = KEEPS_OWN_RESULT.load(Ordering::SeqCst);
+        let is_interrupted = self.0.load(Ordering::SeqCst);
+        if !is_interrupted {
+            return result;
+        }
+
         match result {
-            _ if !self.0.load(Ordering::SeqCst) => result,
             Ok(()) if !keeps_result => {
                 Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"))
             }
@@ -84,17 +88,12 @@ impl InterruptFlag {
     pub fn listen() -> std::io::Result<Self> {
         let flag = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
-            // Order matters: the second signal finds the flag set and ends the process.
-            signal_hook::flag::register_conditional_shutdown(signal, 130, Arc::clone(&flag))?;
-            signal_hook::flag::register(signal, Arc::clone(&flag))?;
+            install_stop_handlers(signal, &flag)?;
         }
 
         // Closing a terminal sends SIGHUP twice: once from its shell, and once from the kernel when
         // the shell has ended.
-        if !is_signal_ignored(
-            &std::fs::read_to_string("/proc/self/status").unwrap_or_default(),
-            SIGHUP,
-        ) {
+        if !process_ignores(SIGHUP) {
             signal_hook::flag::register(SIGHUP, Arc::clone(&flag))?;
         }
 
@@ -111,6 +110,20 @@ impl InterruptFlag {
     pub fn request(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
+}
+
+/// Makes `signal` set `flag`, or end the process if the flag is already set.
+fn install_stop_handlers(signal: i32, flag: &Arc<AtomicBool>) -> std::io::Result<()> {
+    // Order matters: the second signal finds the flag set and ends the process.
+    signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED_STATUS, Arc::clone(flag))?;
+    signal_hook::flag::register(signal, Arc::clone(flag))?;
+    Ok(())
+}
+
+/// Returns whether this process ignores `signal`.
+fn process_ignores(signal: i32) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    is_signal_ignored(&status, signal)
 }
 
 /// Returns whether a process ignores `signal`, given the content of its `/proc/PID/status`.

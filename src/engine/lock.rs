@@ -15,6 +15,8 @@ use crate::inventory::layout::{JOURNAL_FILE, LOCK_FILE};
 /// The longest time until the lock of a lost connection has expired: half a minute without a
 /// keep-alive, plus a margin for a busy node.
 const STALE_LOCK_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long the lock script may take to answer. It waits up to 15 seconds for its locks.
+const LOCK_ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The script that holds the lock on a master. It needs bash, because only bash's `read` has a
 /// timeout. Its arguments are the lock file, the holder and the journal file.
@@ -36,53 +38,7 @@ const STALE_LOCK_TIMEOUT: Duration = Duration::from_secs(40);
 /// An administrator on the master can end the script with SIGUSR1, after which the run does not get
 /// the lock back. The marker for finding the process is on the second line, because old versions of
 /// `pkill` see only the beginning of a command line.
-const LOCK_SCRIPT: &str = r#"umask 077
-# mfsctl-lock
-lock=$1 holder=$2 journal=$3
-for dir in "${lock%/*}" "${journal%/*}"; do [ -d "$dir" ] || mkdir -p "$dir" || exit 1; done
-exec 9>>"$lock" || exit 1
-# A run that has just ended needs a moment on a busy node until its process is gone.
-if ! flock -w 5 9; then
-  printf 'busy %s\n' "$(cat "$lock.holder" 2>/dev/null)"
-  exit 0
-fi
-# A scheduled DRBD verification pauses while this lock is held. Wait for the end of its current slice.
-slice=/run/mfs-jobs/verify.lock
-[ ! -e "$slice" ] || flock -w 10 "$slice" true
-now=$(date +%s) last=0
-for ended in $(stat -c %Y "$lock.ended" "$journal" "$slice" 2>/dev/null); do
-  [ "$ended" -le "$last" ] || last=$ended
-done
-if [ -e "$lock.holder" ]; then
-  last=$now
-  cat "$lock.holder" >"$lock.ended"
-fi
-if [ "$4" = again ]; then
-  by=$(cat "$lock.ended" 2>/dev/null)
-  case $by in '' | "$holder") ;; *) printf 'passed %s\n' "$by"; exit 0 ;; esac
-fi
-printf '%s\n' "$holder" >"$lock.holder"
-trap 'printf "%s\n" "$holder" >"$lock.ended"; rm -f "$lock.holder"' EXIT
-trap 'exit 1' HUP INT TERM
-trap 'holder="somebody who ended the run before"; exit 1' USR1
-renew_pause() {
-  case $holder in *', restore-meta, since '* | *', split-brain resolve, since '*) ;; *) return ;; esac
-  { read -r end why && read -r by; } 2>/dev/null </run/mfs-ha/hold || return
-  case $holder=$why in "$by, $why, since "* | *', split-brain resolve, since '*=two-masters) ;; *) return ;; esac
-  read -r up _ </proc/uptime
-  left=$((end - ${up%.*}))
-  [ "$left" -le 0 ] || [ "$left" -gt 2400 ] || /usr/local/sbin/mfs-ha hold 3600 "$why" "$by" </dev/null >/dev/null 2>&1 9>&-
-}
-echo "held $((now - last))"
-while IFS= read -r -t 30 line; do
-  case $line in
-  "journal "*) printf '%s\n' "${line#journal }" >>"$journal" && dd if=/dev/null of="$journal" conv=nocreat,notrunc,fsync 2>/dev/null ;;
-  end) exit 0 ;;
-  unchanged) trap 'rm -f "$lock.holder"' EXIT; exit 0 ;;
-  esac
-  renew_pause
-done
-"#;
+const LOCK_SCRIPT: &str = include_str!("lock/hold_lock.sh");
 
 /// The reason why the operator lock could not be taken. A `holder` states who holds the lock, for
 /// which command, and since when.
@@ -114,13 +70,16 @@ pub fn acquire_lock(
     let argv = ["bash", "-c", LOCK_SCRIPT, "mfsctl-lock", LOCK_FILE, &holder, JOURNAL_FILE]
         .into_iter()
         .chain(is_reacquire.then_some("again"));
-    let answer = transport
-        .start_held_command(&CommandRequest::new(argv).with_timeout(Duration::from_secs(20)))?;
+    let request = CommandRequest::new(argv).with_timeout(LOCK_ANSWER_TIMEOUT);
+    let answer = transport.start_held_command(&request)?;
     tracing::debug!(target: "lock", node, is_reacquire, answer, "requested the operator lock");
-    match answer.trim_end().split_once(' ').unwrap_or((answer.trim_end(), "")) {
-        // The value is a difference of two whole seconds, so only one second less is certain.
-        ("held", free) => {
-            Ok(Duration::from_secs(free.parse::<u64>().unwrap_or_default().saturating_sub(1)))
+
+    let line = answer.trim_end();
+    match line.split_once(' ').unwrap_or((line, "")) {
+        ("held", idle_seconds) => {
+            let idle_seconds: u64 = idle_seconds.parse().unwrap_or_default();
+            // The value is a difference of two whole seconds, so only one second less is certain.
+            Ok(Duration::from_secs(idle_seconds.saturating_sub(1)))
         }
         ("busy", holder) => {
             let holder = if holder.is_empty() { "somebody who has just started" } else { holder };
@@ -140,13 +99,13 @@ fn reacquire_lock(
     transport: &mut dyn Transport,
     holder: &str,
 ) -> Result<(), RemoteError> {
-    let until = Instant::now() + STALE_LOCK_TIMEOUT;
+    let stale_lock_expiry = Instant::now() + STALE_LOCK_TIMEOUT;
     loop {
         match acquire_lock(node, transport, holder, true) {
             Ok(_) => return Ok(()),
             Err(LockError::Remote(error)) => return Err(error),
-            Err(LockError::Busy { holder: still, .. })
-                if still == holder && Instant::now() < until => {}
+            Err(LockError::Busy { holder: current, .. })
+                if current == holder && Instant::now() < stale_lock_expiry => {}
             Err(error) => {
                 return Err(RemoteError::Lost {
                     node: node.to_owned(),
@@ -201,49 +160,62 @@ impl<'a> OperatorLocks<'a> {
     /// observed before that. Fails if this or an earlier lock was refused.
     pub fn acquire_in_order(&self, node: &str, slot: &mut ConnectionSlot) -> Result<(), String> {
         let position = self.order.iter().position(|n| *n == node);
-        let before = position.unwrap_or(1).min(self.order.len());
+        let turns_ahead = position.unwrap_or(1).min(self.order.len());
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         let mut progress = self
             .advanced
-            .wait_while(progress, |progress| progress.attempted < before)
+            .wait_while(progress, |progress| progress.attempted < turns_ahead)
             .unwrap_or_else(PoisonError::into_inner);
+
+        let earlier_result = match &progress.refused {
+            Some(refused) => Err(refused.to_string()),
+            None => Ok(()),
+        };
         if position.is_none() {
-            return progress.refused.as_ref().map_or(Ok(()), |refused| Err(refused.to_string()));
+            return earlier_result;
         }
 
-        let taken = match (&progress.refused, slot.transport()) {
-            (Some(refused), _) => Err(refused.to_string()),
-            (None, None) => Ok(()),
-            (None, Some(transport)) => match acquire_lock(node, transport, self.holder, false) {
-                Ok(free) => {
-                    let holder = self.holder.to_owned();
-                    slot.set_relock(Box::new(move |node, transport| {
-                        reacquire_lock(node, transport, &holder)
-                    }));
-                    progress.held.push(node.to_owned());
-                    progress.contended |= free <= self.began.elapsed();
-                    Ok(())
-                }
-                Err(error) => {
-                    let reason = error.to_string();
-                    match error {
-                        // An unreachable master is skipped. If only the lock is refused, the master
-                        // would otherwise be changed without it.
-                        LockError::Remote(error)
-                            if !matches!(error, RemoteError::Settings { .. }) =>
-                        {
-                            slot.close();
-                            progress.unreachable.push(error);
-                        }
-                        refused => progress.refused = Some(refused),
-                    }
-                    Err(reason)
-                }
-            },
-        };
+        let result =
+            earlier_result.and_then(|()| self.acquire_and_record(node, slot, &mut progress));
         progress.attempted += 1;
         self.advanced.notify_all();
-        taken
+        result
+    }
+
+    /// Takes the lock on one master if it is connected, and records the result in `progress`.
+    /// Closes the connection of a master that turns out to be unreachable.
+    fn acquire_and_record(
+        &self,
+        node: &str,
+        slot: &mut ConnectionSlot,
+        progress: &mut LockProgress,
+    ) -> Result<(), String> {
+        let Some(transport) = slot.transport() else { return Ok(()) };
+
+        match acquire_lock(node, transport, self.holder, false) {
+            Ok(idle_time) => {
+                let holder = self.holder.to_owned();
+                slot.set_relock(Box::new(move |node, transport| {
+                    reacquire_lock(node, transport, &holder)
+                }));
+                progress.held.push(node.to_owned());
+                progress.contended |= idle_time <= self.began.elapsed();
+                Ok(())
+            }
+            // An unreachable master is skipped. If only the lock is refused, the master would
+            // otherwise be changed without it.
+            Err(LockError::Remote(error)) if !matches!(error, RemoteError::Settings { .. }) => {
+                let reason = error.to_string();
+                slot.close();
+                progress.unreachable.push(error);
+                Err(reason)
+            }
+            Err(refusal) => {
+                let reason = refusal.to_string();
+                progress.refused = Some(refusal);
+                Err(reason)
+            }
+        }
     }
 
     /// Returns whether another operator may have held one of the locks since locking began.

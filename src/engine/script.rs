@@ -23,6 +23,10 @@ pub const FILE_CHANGED: &str = "mfsctl: the file changed since it was read";
 /// already written.
 const FILES_WRITTEN_PREFIX: &str = "mfsctl: files in place before that: ";
 
+/// The timeout of a command that writes files, and what each file adds to it.
+const WRITE_BASE_TIMEOUT: Duration = Duration::from_secs(50);
+const WRITE_TIMEOUT_PER_FILE: Duration = Duration::from_secs(10);
+
 /// The script that installs files, one after the other.
 ///
 /// The first argument is the directory of pending markers. For each file follow its path, mode,
@@ -37,45 +41,7 @@ const FILES_WRITTEN_PREFIX: &str = "mfsctl: files in place before that: ";
 const WRITE_FILES_SCRIPT: &str = concat!(
     "set -eu\n",
     include_str!("../../playbooks/files/replace.sh"),
-    r#"pending=$1 kept='' written=0
-shift
-trap 'rm -f -- "$draft" "$kept"; [ "$written" = 0 ] || echo "$IN_PLACE$written" >&2' EXIT
-trap 'exit 1' HUP INT TERM
-while [ $# -gt 0 ]; do
-  path=$1 mode=$2 owner=$3 group=$4 length=$5 sum=$6 before=$7 marks=$8
-  shift 8
-  umask 022
-  [ -d "${path%/*}/" ] || mkdir -p -- "${path%/*}/"
-  umask 077
-  prepare "$path"
-  head -c "$length" >"$draft"
-  [ "$(sha256sum <"$draft")" = "$sum  -" ] || { echo "content arrived damaged" >&2; exit 1; }
-  if [ -e "$path" ]; then now=$(sha256sum <"$path"); else now=-; fi
-  now=${now%% *}
-  for sample in "$path.sample" "$path.dist"; do
-    [ "$before" != - ] || [ ! -f "$sample" ] || [ "$now  -" != "$(sha256sum <"$sample")" ] || now=-
-  done
-  if [ "$now" != "$before" ] && [ "$now" != "$sum" ]; then echo "$CHANGED" >&2; exit 1; fi
-  while [ "$marks" -gt 0 ]; do
-    [ -d "$pending" ] || mkdir -p -- "$pending"
-    : >"$pending/$1"
-    shift
-    marks=$((marks - 1))
-  done
-  if [ "$now" != - ] && [ "$now" != "$sum" ]; then
-    kept=$(mktemp -- "${path%/*}/.mfsctl.XXXXXX")
-    cp -p -- "$path" "$kept"
-    if grep -qiE '^[^#!]*(auth_code|auth_pass|secret|passw|md5pass)' "$kept"; then
-      chgrp -- "$group" "$kept"
-      chmod -- o-rwx "$kept"
-    fi
-    mv -f -- "$kept" "$path.mfsctl-previous"
-  fi
-  replace "$mode" "$owner:$group"
-  written=$((written + 1))
-done
-trap - EXIT
-"#
+    include_str!("script/write_files.sh")
 );
 
 /// Builds the remote request that executes an action, including its guard and the removal of its
@@ -97,11 +63,8 @@ pub fn build_request(action: &HostAction) -> CommandRequest {
     };
 
     if action.is_guarded() || !action.cleared_markers.is_empty() {
-        request.argv = vec![
-            "sh".to_owned(),
-            "-c".to_owned(),
-            wrap_with_guard_and_markers(action, &shell::shell_join(&request.argv)),
-        ];
+        let script = wrap_with_guard_and_markers(action, &shell::shell_join(&request.argv));
+        request.argv = vec!["sh".to_owned(), "-c".to_owned(), script];
     }
     request
 }
@@ -140,28 +103,35 @@ pub fn build_write_request<'a>(files: impl IntoIterator<Item = &'a ManagedFile>)
     ];
 
     let mut stdin = Vec::new();
-    let mut deadline = Duration::from_secs(50);
-    for write in files {
-        let content = fact::unescape_bytes(&write.content);
-        argv.extend([
-            write.path.clone(),
-            format!("{:04o}", write.mode),
-            write.owner.clone(),
-            write.group.clone(),
-        ]);
-        argv.extend([content.len().to_string(), sha256_hex(&content)]);
-        argv.push(
-            write
-                .previous_content
-                .as_deref()
-                .map_or_else(|| "-".to_owned(), |text| sha256_hex(&fact::unescape_bytes(text))),
-        );
-        argv.push(write.markers.len().to_string());
-        argv.extend(write.markers.iter().cloned());
+    let mut timeout = WRITE_BASE_TIMEOUT;
+    for file in files {
+        let content = fact::unescape_bytes(&file.content);
+        argv.extend(write_arguments(file, &content));
         stdin.extend(content);
-        deadline += Duration::from_secs(10);
+        timeout += WRITE_TIMEOUT_PER_FILE;
     }
-    CommandRequest { argv, stdin, timeout: deadline, log_detail: LogDetail::Full }
+    CommandRequest { argv, stdin, timeout, log_detail: LogDetail::Full }
+}
+
+/// Returns the arguments of [`WRITE_FILES_SCRIPT`] for one file with its unescaped `content`.
+fn write_arguments(file: &ManagedFile, content: &[u8]) -> Vec<String> {
+    let previous_checksum = match &file.previous_content {
+        Some(text) => sha256_hex(&fact::unescape_bytes(text)),
+        None => "-".to_owned(),
+    };
+
+    let mut arguments = vec![
+        file.path.clone(),
+        format!("{:04o}", file.mode),
+        file.owner.clone(),
+        file.group.clone(),
+        content.len().to_string(),
+        sha256_hex(content),
+        previous_checksum,
+        file.markers.len().to_string(),
+    ];
+    arguments.extend(file.markers.iter().cloned());
+    arguments
 }
 
 /// Removes the line with the number of written files from a failed command's standard error, and

@@ -1,9 +1,14 @@
 //! The connection to one host, which is opened on demand. Start with [`ConnectionSlot`].
 
+use std::time::Duration;
+
 use remote::{ConnectionTarget, Connector, RemoteError, Transport};
 
 use super::logged_transport::LoggedTransport;
 use crate::inventory::model::Node;
+
+/// How often a waiting host uses its connection, so that the operator lock does not expire.
+pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A callback that takes the operator lock on a connection that replaces a lost one. It receives
 /// the node's name.
@@ -28,35 +33,40 @@ impl ConnectionSlot {
         connector: &dyn Connector,
         node: &Node,
     ) -> Result<&mut (dyn Transport + 'static), RemoteError> {
-        let transport =
-            match (self.transport.take().filter(|open| !open.needs_reconnect()), &self.abandoned) {
-                (Some(open), _) => open,
-                (None, Some(reason)) => {
-                    return Err(RemoteError::Unreachable {
-                        node: node.name.clone(),
-                        reason: reason.clone(),
-                    });
-                }
-                (None, None) => {
-                    let mut new: Box<dyn Transport> = Box::new(LoggedTransport::new(
-                        &node.name,
-                        connector.connect(&ssh_target(node))?,
-                    ));
-                    if let Some(lock) = &self.relock {
-                        lock(&node.name, new.as_mut())?;
-                    }
-                    new
-                }
-            };
+        let usable = self.transport.take().filter(|open| !open.needs_reconnect());
+        let transport = match usable {
+            Some(open) => open,
+            None => self.open_and_relock(connector, node)?,
+        };
         Ok(self.transport.insert(transport).as_mut())
+    }
+
+    /// Opens a new connection, and takes the operator lock on it if an earlier one held it.
+    fn open_and_relock(
+        &self,
+        connector: &dyn Connector,
+        node: &Node,
+    ) -> Result<Box<dyn Transport>, RemoteError> {
+        if let Some(reason) = &self.abandoned {
+            return Err(RemoteError::Unreachable {
+                node: node.name.clone(),
+                reason: reason.clone(),
+            });
+        }
+
+        let connection = connector.connect(&ssh_target(node))?;
+        let mut transport = LoggedTransport::new(&node.name, connection);
+        if let Some(relock) = &self.relock {
+            relock(&node.name, &mut transport)?;
+        }
+        Ok(Box::new(transport))
     }
 
     /// Replaces a connection that a timed-out tunnel has broken, so that its next user does not
     /// take the node for unreachable. The slot is left empty if that fails.
     pub(super) fn reconnect_if_needed(&mut self, connector: &dyn Connector, node: &Node) {
-        if self.transport.as_ref().is_some_and(|open| open.needs_reconnect())
-            && let Err(error) = self.connect(connector, node)
-        {
+        let is_broken = self.transport.as_ref().is_some_and(|open| open.needs_reconnect());
+        if is_broken && let Err(error) = self.connect(connector, node) {
             tracing::debug!(
                 target: "ssh",
                 node = node.name,
