@@ -251,37 +251,46 @@ impl MasterClient {
         stats.chunk_loop = stats.ok_or_record(loops::decode_chunk_loop(
             &loops::CHUNK_LOOP_REQUEST.receive_response(stream)?,
         ));
-        if report.chunks.all.missing > 0 && missing::is_supported_by(version) {
-            let stats = &mut report.optional_stats;
-            stats.missing = stats
-                .ok_or_record(missing::decode_missing_summary(&missing::REQUEST.exchange(stream)?));
-            let inodes: BTreeSet<u32> = stats
-                .missing
-                .iter()
-                .flat_map(|m| &m.first)
-                .map(|m| m.inode)
-                .take(MAX_RESOLVED_MISSING_CHUNKS)
-                .collect();
 
-            if !inodes.is_empty() {
-                let places =
-                    MasterClient::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
-                let paths = report
-                    .optional_stats
-                    .ok_or_record(places)
-                    .into_iter()
-                    .flat_map(BTreeMap::into_values)
-                    .flatten()
-                    .filter_map(|place| match place {
-                        InodeLocation::Live(path) => {
-                            Some(String::from_utf8_lossy(&path).replace(char::is_control, "?"))
-                        }
-                        _ => None,
-                    });
-                report.optional_stats.missing_files = paths.collect();
-            }
+        if report.chunks.all.missing > 0 && missing::is_supported_by(version) {
+            Self::query_missing_files(stream, stats)?;
         }
         Ok(report)
+    }
+
+    /// Adds the summary of the missing chunks to `stats`, with the paths of the first affected
+    /// files.
+    fn query_missing_files<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+        stats: &mut OptionalStats,
+    ) -> Result<(), ProtocolError> {
+        stats.missing = stats
+            .ok_or_record(missing::decode_missing_summary(&missing::REQUEST.exchange(stream)?));
+        let inodes: BTreeSet<u32> = stats
+            .missing
+            .iter()
+            .flat_map(|m| &m.first)
+            .map(|m| m.inode)
+            .take(MAX_RESOLVED_MISSING_CHUNKS)
+            .collect();
+        if inodes.is_empty() {
+            return Ok(());
+        }
+
+        let places = Self::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
+        let paths = stats
+            .ok_or_record(places)
+            .into_iter()
+            .flat_map(BTreeMap::into_values)
+            .flatten()
+            .filter_map(|place| match place {
+                InodeLocation::Live(path) => {
+                    Some(String::from_utf8_lossy(&path).replace(char::is_control, "?"))
+                }
+                _ => None,
+            });
+        stats.missing_files = paths.collect();
+        Ok(())
     }
 
     /// Queries only the master's own status and the totals of the file system.
@@ -1002,15 +1011,23 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_from_a_peer_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_from_a_peer_never_panic(
+            bytes in prop::collection::vec(any::<u8>(), 0..200),
+        ) {
             let _ = MasterClient::query_report(&mut ScriptedPeer::from_bytes(bytes.clone()));
             let _ = ChunkserverClient::query_disks(&mut ScriptedPeer::from_bytes(bytes));
         }
 
         #[test]
-        fn cut_and_damaged_answers_never_panic(v in 0_usize..2, which in 0_usize..9, cut in any::<prop::sample::Index>(), byte in any::<u8>()) {
+        fn cut_and_damaged_answers_never_panic(
+            v in 0_usize..2,
+            which in 0_usize..9,
+            cut in any::<prop::sample::Index>(),
+            byte in any::<u8>(),
+        ) {
             let names = [
-                ("INFO", ""), ("CSERV_LIST", ""), ("CHUNKS_MATRIX", ""), ("SESSION_LIST", "02"), ("EXPORTS", "03"), ("HDD_LIST", ""),
+                ("INFO", ""), ("CSERV_LIST", ""), ("CHUNKS_MATRIX", ""), ("SESSION_LIST", "02"),
+                ("EXPORTS", "03"), ("HDD_LIST", ""),
                 ("SCLASS", ""), ("FSLOOP", ""), ("CHUNKLOOP", ""),
             ];
             let (name, request) = names[which];
@@ -1026,13 +1043,19 @@ mod tests {
             let mut replay = ReplayPeer::new("4.59.2", "healthy");
             // all answers one after the other, as the master would send them
             let mut all = Vec::new();
-            for (command, request) in [(10, ""), (510, ""), (500, "01"), (516, ""), (508, "02"), (522, ""), (520, "03"), (518, "01"), (542, ""), (512, ""), (514, "")] {
-                let data = replay.messages.iter().find(|m| m["command"] == command && m["payload"] == request).unwrap()["data"].as_str().unwrap();
+            for (command, request) in [
+                (10, ""), (510, ""), (500, "01"), (516, ""), (508, "02"),
+                (522, ""), (520, "03"), (518, "01"), (542, ""), (512, ""), (514, ""),
+            ] {
+                let message = replay.messages.iter()
+                    .find(|m| m["command"] == command && m["payload"] == request);
+                let data = message.unwrap()["data"].as_str().unwrap();
                 let data = decode_hex(data);
                 replay.queue_frame(command + 1, &data);
             }
             all.extend(replay.output.iter());
-            prop_assert!(MasterClient::query_report(&mut ScriptedPeer::from_bytes(all.clone())).is_ok());
+            let complete = MasterClient::query_report(&mut ScriptedPeer::from_bytes(all.clone()));
+            prop_assert!(complete.is_ok());
             all.truncate(at.index(all.len()));
             prop_assert!(MasterClient::query_report(&mut ScriptedPeer::from_bytes(all)).is_err());
         }

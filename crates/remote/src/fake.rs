@@ -9,7 +9,8 @@
 //!
 //! let fake = FakeConnector::new();
 //! fake.host("node1").on(|r| r.argv[0] == "hostname", FakeReply::ok("node1\n"));
-//! let mut node = fake.connect(&ConnectionTarget { name: "node1".into(), ..ConnectionTarget::default() })?;
+//! let target = ConnectionTarget { name: "node1".into(), ..ConnectionTarget::default() };
+//! let mut node = fake.connect(&target)?;
 //! assert_eq!(node.run(&CommandRequest::new(["hostname"]))?.stdout_text(), "node1\n");
 //! assert_eq!(fake.host("node1").commands(), ["hostname"]);
 //! # Ok::<(), remote::RemoteError>(())

@@ -21,7 +21,8 @@ pub fn shell_join<S: AsRef<str>>(argv: &[S]) -> String {
 /// separator, or one that changes the direction of writing.
 pub fn is_display_control(character: char) -> bool {
     character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(character,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
@@ -36,7 +37,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn a_shell_reads_back_every_word(word in "[^\0]{0,40}") {
-            let out = std::process::Command::new("sh").arg("-c").arg(format!("printf %s {}", shell_quote(&word))).output();
+            let script = format!("printf %s {}", shell_quote(&word));
+            let out = std::process::Command::new("sh").arg("-c").arg(script).output();
             proptest::prop_assert_eq!(out.map(|o| o.stdout).unwrap_or_default(), word.into_bytes());
         }
     }

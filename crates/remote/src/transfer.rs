@@ -28,7 +28,10 @@ pub enum TransferError {
     #[error("{0}")]
     Command(String),
     /// The file on the node is shorter than expected.
-    #[error("{path} ended at {received} of {expected} bytes{}{stderr}", if .stderr.is_empty() { "" } else { " " })]
+    #[error(
+        "{path} ended at {received} of {expected} bytes{}{stderr}",
+        if .stderr.is_empty() { "" } else { " " }
+    )]
     Truncated { path: String, received: u64, expected: u64, stderr: String },
     /// The caller's callback stopped the transfer for this reason.
     #[error("{0}")]

@@ -183,11 +183,13 @@ impl MetadataDirectory {
                 continue;
             }
             candidate.changelogs.push(file.name.clone());
-            if matches!(&file.content, FileSummary::Changelog(log) if log.tail != ChangelogTail::Clean)
+            if matches!(&file.content, FileSummary::Changelog(log)
+                if log.tail != ChangelogTail::Clean)
             {
                 candidate.torn.push(file.name.clone());
             }
-            if !matches!(&file.content, FileSummary::Changelog(log) if log.is_well_formed() && log.gaps as usize <= log.missing.len())
+            if !matches!(&file.content, FileSummary::Changelog(log)
+                if log.is_well_formed() && log.gaps as usize <= log.missing.len())
             {
                 candidate.doubtful.push(file.name.clone());
             }

@@ -146,7 +146,9 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_can_be_read(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..64)) {
+        fn any_bytes_can_be_read(
+            bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..64),
+        ) {
             let read = MetadataSummary::read(Cursor::new(&bytes)).unwrap();
             proptest::prop_assert_eq!(read.has_end_marker, bytes.ends_with(END_MARKER));
         }

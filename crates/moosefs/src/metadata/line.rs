@@ -163,26 +163,40 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_can_be_read(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80)) {
+        fn any_bytes_can_be_read(
+            bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80),
+        ) {
             let _ = ChangelogLine::parse(&bytes);
         }
 
         /// Compares the parser with a regular expression for the format, on inputs that nearly form
         /// a valid line.
         #[test]
-        fn only_complete_lines_are_accepted(head in "([0-9]{1,16}: [0-9]{1,2}\\|A\\()?", rest in "(7|: |:| |\\||A|a|\\(|\\)|\\x00|\\x01|7: 7\\|A\\(){0,8}") {
+        fn only_complete_lines_are_accepted(
+            head in "([0-9]{1,16}: [0-9]{1,2}\\|A\\()?",
+            rest in "(7|: |:| |\\||A|a|\\(|\\)|\\x00|\\x01|7: 7\\|A\\(){0,8}",
+        ) {
             let is = |form: &str, text: &str| regex::Regex::new(form).unwrap().is_match(text);
             let line = head + &rest;
             let behind = line.split_once('(').map_or("", |(_, behind)| behind);
-            let whole = is(r"^[0-9]{1,15}: [0-9]{1,15}\|[A-Z0-9_]+\(.*\)", &line) && !is(r"[\x00\x01]|[0-9]: [0-9]+\|[A-Z0-9_]+\(", behind);
+            let whole = is(r"^[0-9]{1,15}: [0-9]{1,15}\|[A-Z0-9_]+\(.*\)", &line)
+                && !is(r"[\x00\x01]|[0-9]: [0-9]+\|[A-Z0-9_]+\(", behind);
             proptest::prop_assert_eq!(ChangelogLine::parse(line.as_bytes()).is_some(), whole);
         }
 
         #[test]
-        fn formatted_line_round_trips(id in 1_u64..1_000_000_000_000_000, time in 0_u64..5_000_000_000, name in "[A-Z0-9_]{1,12}", args in "[a-z0-9,%/]{0,30}") {
+        fn formatted_line_round_trips(
+            id in 1_u64..1_000_000_000_000_000,
+            time in 0_u64..5_000_000_000,
+            name in "[A-Z0-9_]{1,12}",
+            args in "[a-z0-9,%/]{0,30}",
+        ) {
             let text = format!("{id}: {time}|{name}({args}):7");
             let line = ChangelogLine::parse(text.as_bytes()).unwrap();
-            proptest::prop_assert_eq!((line.id, line.time, line.operation, line.arguments), (id, time, name.as_str(), args.as_bytes()));
+            proptest::prop_assert_eq!(
+                (line.id, line.time, line.operation, line.arguments),
+                (id, time, name.as_str(), args.as_bytes())
+            );
         }
     }
 }

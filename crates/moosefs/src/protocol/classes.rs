@@ -193,6 +193,28 @@ struct PhaseHeader {
 }
 
 impl PhaseHeader {
+    /// Reads the header of one phase. `class_mode` applies if it has no label mode of its own.
+    ///
+    /// Erasure coding is sent for the archive and the trash only, for which `has_code` is true.
+    /// Every phase has a mask of labels that must differ, and a label mode.
+    fn read(
+        reader: &mut PayloadReader,
+        format: ClassInfoFormat,
+        class_mode: u8,
+        has_code: bool,
+    ) -> Result<Self, ProtocolError> {
+        let is_v4 = format != ClassInfoFormat::V3;
+        let fulfilled = reader.read_u8()?;
+        let count = reader.read_u8()?;
+        let code = if is_v4 && has_code { ErasureCode::from_wire(reader.read_u8()?) } else { None };
+        let distinct_mask = if is_v4 { reader.read_u32()? } else { 0 };
+
+        let mode_bytes = reader.read_bytes(usize::from(format == ClassInfoFormat::Described))?;
+        let own_mode = mode_bytes.first().copied().and_then(LabelMode::from_wire);
+        let mode = own_mode.or(LabelMode::from_wire(class_mode)).unwrap_or(LabelMode::Standard);
+        Ok(Self { fulfilled, count, code, distinct_mask, mode })
+    }
+
     /// Returns whether the class defines this phase. Erasure coding may be set without any labels.
     fn is_set(&self) -> bool {
         self.count > 0 || self.code.is_some()
@@ -242,30 +264,9 @@ fn read_class(
         ClassInfoFormat::Described => 10,
     })?;
 
-    // Erasure coding is sent for the archive and the trash only. Every phase has a mask of labels
-    // that must differ, and a label mode.
-    let state = |reader: &mut PayloadReader, coded: bool| -> Result<PhaseHeader, ProtocolError> {
-        let fulfilled = reader.read_u8()?;
-        let count = reader.read_u8()?;
-        let code = if is_v4 && coded { ErasureCode::from_wire(reader.read_u8()?) } else { None };
-        let apart = if is_v4 { reader.read_u32()? } else { 0 };
-        let own_mode = reader
-            .read_bytes(usize::from(described))?
-            .first()
-            .copied()
-            .and_then(LabelMode::from_wire);
-        Ok(PhaseHeader {
-            fulfilled,
-            count,
-            code,
-            distinct_mask: apart,
-            mode: own_mode.or(LabelMode::from_wire(mode)).unwrap_or(LabelMode::Standard),
-        })
-    };
-
-    let create = state(reader, false)?;
-    let keep = state(reader, false)?;
-    let archive = state(reader, true)?;
+    let create = PhaseHeader::read(reader, format, mode, false)?;
+    let keep = PhaseHeader::read(reader, format, mode, false)?;
+    let archive = PhaseHeader::read(reader, format, mode, true)?;
     let none = PhaseHeader {
         fulfilled: 0,
         count: 0,
@@ -273,8 +274,8 @@ fn read_class(
         distinct_mask: 0,
         mode: LabelMode::Standard,
     };
+    let trash = if is_v4 { PhaseHeader::read(reader, format, mode, true)? } else { none };
 
-    let trash = if is_v4 { state(reader, true)? } else { none };
     let places = |reader: &mut PayloadReader, state: &PhaseHeader| {
         ChunkPlacement::read(reader, state.count, state.code, state.distinct_mask, !is_v4)
     };

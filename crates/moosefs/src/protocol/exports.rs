@@ -82,7 +82,8 @@ pub(super) fn decode_exports(
         let allowed = ExportAccessOptions::read_flags(reader)?;
         reader.read_bytes(if master_version >= UMASK_SINCE { 2 } else { 0 })?; // umask
         let allowed = allowed.read_user_mappings(reader)?;
-        reader.read_bytes(if master_version >= DISABLE_OPTION_SINCE { 14 } else { 10 })?; // bounds of goals and trash times, disabled operations
+        // bounds of goals and trash times, disabled operations
+        reader.read_bytes(if master_version >= DISABLE_OPTION_SINCE { 14 } else { 10 })?;
         Ok(ExportEntry {
             from,
             to,

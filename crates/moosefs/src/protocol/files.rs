@@ -236,12 +236,15 @@ impl<'a> FileSystemSession<'a> {
         request.extend([0; 12]);
         request.extend(proof);
 
+        let refuses_at_start = version < ACCEPTS_CLIENTS_AT_START_SINCE;
         let response = session.send_register_request(&request).map_err(|error| match error {
-            FilesError::Protocol(ProtocolError::Closed { .. }) if version < ACCEPTS_CLIENTS_AT_START_SINCE => FilesError::Impossible(
-                "the master closed the connection: it refuses clients for a few seconds after it \
-                 starts, and for two minutes if 100 or more chunks are missing"
-                    .to_owned(),
-            ),
+            FilesError::Protocol(ProtocolError::Closed { .. }) if refuses_at_start => {
+                FilesError::Impossible(
+                    "the master closed the connection: it refuses clients for a few seconds after \
+                     it starts, and for two minutes if 100 or more chunks are missing"
+                        .to_owned(),
+                )
+            }
             other => other,
         })?;
         let mut reader = PayloadReader::new(REGISTER.name, &response);

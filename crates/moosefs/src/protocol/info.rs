@@ -154,7 +154,8 @@ pub(super) fn decode_master_info(payload: &[u8]) -> Result<MasterInfo, ProtocolE
         info.last_save_metadata_version = Some(reader.read_u64()?);
         reader.read_u32()?; // its checksum
         info.chunk_copies = reader.read_u64()?;
-        reader.read_bytes(if length == 205 { 24 } else { 16 })?; // EC parts, and copies there would be without EC
+        // EC parts, and copies there would be without EC
+        reader.read_bytes(if length == 205 { 24 } else { 16 })?;
     }
 
     if matches!(length, 149 | 193 | 205) {

@@ -84,7 +84,8 @@ pub fn release_write_locks(
     let nonexistent = if created.is_empty() {
         Vec::new()
     } else {
-        find_nonexistent_chunks(data, base, &changes.changelog_numbers, &created).unwrap_or_else(|reason| {
+        let found = find_nonexistent_chunks(data, base, &changes.changelog_numbers, &created);
+        found.unwrap_or_else(|reason| {
             log_message(&format!(
                 "metadata: writes were creating chunks, and it is not certain that no chunkserver \
                  has them ({reason}): they stay"

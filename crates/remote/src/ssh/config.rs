@@ -379,7 +379,8 @@ mod tests {
         fn a_text_matches_itself_and_stars(text in "[a-c.]{0,8}", prefix in "[a-c.]{0,4}") {
             proptest::prop_assert!(matches_wildcard(&text, &text));
             let longer = format!("{prefix}{text}");
-            let (starred, one_more) = (format!("*{text}"), format!("{text}?"));
+            let starred = format!("*{text}");
+            let one_more = format!("{text}?");
             proptest::prop_assert!(matches_wildcard(&starred, &longer));
             proptest::prop_assert!(!matches_wildcard(&one_more, &text));
         }

@@ -248,16 +248,25 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(proptest::prelude::ProptestConfig::with_cases(24))]
         #[test]
-        fn every_shell_passes_the_same_arguments(word in "([ -~]|[^\0]|\n|'|!){0,60}", again in 1_usize..40) {
+        fn every_shell_passes_the_same_arguments(
+            word in "([ -~]|[^\0]|\n|'|!){0,60}",
+            again in 1_usize..40,
+        ) {
             let word = word.repeat(again);
-            let (line, input) = wrap_for_login_shell(&format!("printf %s {}", shell::shell_quote(&word)), Vec::new());
+            let command = format!("printf %s {}", shell::shell_quote(&word));
+            let (line, input) = wrap_for_login_shell(&command, Vec::new());
             for name in ["sh", "bash", "zsh", "fish", "tcsh", "bsd-csh", "busybox"] {
-                proptest::prop_assert!(which::which(name).is_ok(), "{} is missing: run scripts/setup", name);
+                let is_installed = which::which(name).is_ok();
+                proptest::prop_assert!(is_installed, "{} is missing: run scripts/setup", name);
                 let mut login = Command::new(name);
                 if name == "busybox" {
                     login.arg("sh");
                 }
-                let mut child = login.arg("-c").arg(&line).stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped()).spawn().unwrap();
+                let mut child = login.arg("-c").arg(&line)
+                    .stdin(std::process::Stdio::piped())
+                    .stdout(std::process::Stdio::piped())
+                    .spawn()
+                    .unwrap();
                 std::io::Write::write_all(&mut child.stdin.take().unwrap(), &input).unwrap();
                 let out = child.wait_with_output().unwrap().stdout;
                 proptest::prop_assert_eq!(String::from_utf8_lossy(&out), word.as_str(), "{}", name);

@@ -172,6 +172,7 @@ impl ResolvedSshSettings {
         tokens.host = &host;
         tokens.key_name = &key_name;
         let path = |text: &String| expand_tilde(&tokens.expand(text), home);
+
         let is_not_none = |text: &&String| !text.eq_ignore_ascii_case("none");
         let configured: Vec<PathBuf> =
             host_config.get_all("identityfile").iter().filter(is_not_none).map(path).collect();
@@ -183,22 +184,9 @@ impl ResolvedSshSettings {
         };
         let certificates =
             host_config.get_all("certificatefile").iter().filter(is_not_none).map(path).collect();
-        let user_files = match (&target.known_hosts, host_config.get_all("userknownhostsfile")) {
-            (Some(file), _) => vec![file.clone()],
-            (None, []) => {
-                ["known_hosts", "known_hosts2"].map(|name| home.join(".ssh").join(name)).to_vec()
-            }
-            (None, files) => files.iter().map(path).collect(),
-        };
 
-        let system_files = match (&target.known_hosts, host_config.get_all("globalknownhostsfile"))
-        {
-            (Some(_), _) => Vec::new(),
-            (None, []) => ["ssh_known_hosts", "ssh_known_hosts2"]
-                .map(|name| options.system_dir.join(name))
-                .to_vec(),
-            (None, files) => files.iter().map(path).collect(),
-        };
+        let user_files = user_known_hosts(&host_config, target, home, path);
+        let system_files = system_known_hosts(&host_config, target, options, path);
         let forgets = user_files.first().is_none_or(|file| is_disabled_path(file));
         let known_hosts = user_files
             .into_iter()
@@ -212,15 +200,7 @@ impl ResolvedSshSettings {
             .filter(|file| !is_disabled_path(file))
             .collect();
 
-        let agent = match host_config.get_first("identityagent").as_deref() {
-            Some("none") => None,
-            None | Some("SSH_AUTH_SOCK") => options.agent.clone(),
-            Some(socket) => match socket.strip_prefix('$').filter(|name| !name.starts_with('{')) {
-                // The name of a variable that holds the path.
-                Some(name) => std::env::var_os(name).map(PathBuf::from),
-                None => Some(path(&socket.to_owned())),
-            },
-        };
+        let agent = agent_socket(&host_config, options, path);
 
         let is_set = |value: &String| !value.eq_ignore_ascii_case("none") && !value.is_empty();
         let proxy = Some(host_config.get_all("proxycommand").join(" "))
@@ -231,6 +211,7 @@ impl ResolvedSshSettings {
             .get_first("bindaddress")
             .map(BindSource::Address)
             .or(host_config.get_first("bindinterface").map(BindSource::Interface));
+
         Ok(Self {
             node: target.name.clone(),
             key_name,
@@ -259,6 +240,55 @@ impl ResolvedSshSettings {
             user: user.clone(),
             host,
         })
+    }
+}
+
+/// Returns the user's files of known host keys, or the one that `target` names.
+fn user_known_hosts(
+    host_config: &HostConfig,
+    target: &ConnectionTarget,
+    home: &Path,
+    expand_path: impl Fn(&String) -> PathBuf,
+) -> Vec<PathBuf> {
+    match (&target.known_hosts, host_config.get_all("userknownhostsfile")) {
+        (Some(file), _) => vec![file.clone()],
+        (None, []) => {
+            ["known_hosts", "known_hosts2"].map(|name| home.join(".ssh").join(name)).to_vec()
+        }
+        (None, files) => files.iter().map(expand_path).collect(),
+    }
+}
+
+/// Returns the system's files of known host keys, or none if `target` names its own.
+fn system_known_hosts(
+    host_config: &HostConfig,
+    target: &ConnectionTarget,
+    options: &SshOptions,
+    expand_path: impl Fn(&String) -> PathBuf,
+) -> Vec<PathBuf> {
+    match (&target.known_hosts, host_config.get_all("globalknownhostsfile")) {
+        (Some(_), _) => Vec::new(),
+        (None, []) => ["ssh_known_hosts", "ssh_known_hosts2"]
+            .map(|name| options.system_dir.join(name))
+            .to_vec(),
+        (None, files) => files.iter().map(expand_path).collect(),
+    }
+}
+
+/// Returns the socket of the SSH agent, if one is to be used.
+fn agent_socket(
+    host_config: &HostConfig,
+    options: &SshOptions,
+    expand_path: impl Fn(&String) -> PathBuf,
+) -> Option<PathBuf> {
+    match host_config.get_first("identityagent").as_deref() {
+        Some("none") => None,
+        None | Some("SSH_AUTH_SOCK") => options.agent.clone(),
+        Some(socket) => match socket.strip_prefix('$').filter(|name| !name.starts_with('{')) {
+            // The name of a variable that holds the path.
+            Some(name) => std::env::var_os(name).map(PathBuf::from),
+            None => Some(expand_path(&socket.to_owned())),
+        },
     }
 }
 

@@ -113,10 +113,16 @@ impl FileSystemSession<'_> {
             ]
         };
         let responses = self.send_batch(files.iter().flat_map(pair).collect())?;
-        let decode = |(file, pair): (&TrashEntry, &[super::SessionResponse])| -> Result<Option<TrashFile>, FilesError> {
+        let decode = |(file, pair): (&TrashEntry, &[super::SessionResponse])| {
             let [Ok(attr), Ok(time)] = pair else { return Ok(None) };
-            let attr = InodeAttributes::read(&mut PayloadReader::new(GET_DETACHED_ATTR.name, attr))?;
-            Ok(Some(TrashFile { inode: file.inode, path: file.path.clone(), attr, trash_time: decode_trash_time(time)? }))
+            let attr =
+                InodeAttributes::read(&mut PayloadReader::new(GET_DETACHED_ATTR.name, attr))?;
+            Ok(Some(TrashFile {
+                inode: file.inode,
+                path: file.path.clone(),
+                attr,
+                trash_time: decode_trash_time(time)?,
+            }))
         };
         files.iter().zip(responses.chunks(2)).map(decode).collect()
     }
