@@ -1,4 +1,4 @@
-# demo and test set up what is missing by themselves; see scripts/setup.
+# `make demo` and `make test` install missing dependencies; see scripts/setup.
 SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
 MFSCTL := target/debug/mfsctl
 PREFIX ?= /usr/local
@@ -27,12 +27,14 @@ test: setup
 test-lab: setup
 	@scripts/test all-lab
 
-# Faults for hours, report in tests/lab/chaos/results: RUNS=10 of every scenario, or ONLY=a,b; or FAULTS=200 SEED=1 random ones.
-# LOAD=16 adds concurrent writers.
+# Injects faults for hours, and writes a report to tests/lab/chaos/results. RUNS=10 repeats each
+# scenario, ONLY=a,b selects scenarios, and FAULTS=200 SEED=1 injects random faults instead. LOAD=16
+# adds concurrent writers.
 chaos: setup
 	@scripts/chaos
 
-# Schedules of faults against the failover core: RUNS=1000000, SEED=4711 for the timeline of one, or MUTANTS=25; see crates/simulator.
+# Simulates faults against the failover core; see crates/simulator. RUNS=1000000 sets the number of
+# schedules, SEED=4711 prints the timeline of one, and MUTANTS=25 runs mutation tests.
 simulate:
 	@RUNS="$(RUNS)" SEED="$(SEED)" MUTANTS="$(MUTANTS)" UPGRADE="$(UPGRADE)" scripts/simulate
 
@@ -47,11 +49,11 @@ bench: build
 release-check: setup
 	@scripts/release-check $(CHECKS)
 
-# Writes completions and the inventory's schema anew.
+# Regenerates the shell completions and the inventory's schema.
 generate: build
 	@MFSCTL=$(MFSCTL) scripts/generate
 
-# Builds as the caller, also under sudo; PREFIX=/opt/mfsctl and DESTDIR are understood.
+# Builds as the invoking user, even under sudo, and installs. Honours PREFIX and DESTDIR.
 install:
 	@PREFIX="$(PREFIX)" DESTDIR="$(DESTDIR)" scripts/install
 
@@ -59,7 +61,8 @@ install:
 static-build: setup
 	@scripts/package --program-only
 
-# .deb, .rpm and a tar archive in target/dist. Each is then installed into a bare system, by root, and tried there.
+# Builds a .deb, an .rpm and a tar archive in target/dist. Each is then installed and tested in a
+# minimal system, which needs root.
 dist: setup
 	@scripts/package
 	cargo $(if $(SUDO),--config 'target."cfg(unix)".runner="$(SUDO)"') test -q --test packages

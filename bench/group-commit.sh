@@ -1,7 +1,10 @@
 #!/bin/bash
-# Measures the files a second of a real mfsmaster with group commit, against the same mfsmaster without flushes. The node program starts
-# it, and strace delays each flush. Everything runs in namespaces that end with this script; one chunkserver keeps its chunks in memory.
-# Needs root and the programs that scripts/setup unpacks. ROUNDS: how often each is measured [default: 3].
+# Measures the files per second of a real mfsmaster with group commit, against the same mfsmaster
+# without flushes. The node program starts it, strace delays each flush, and one chunkserver keeps
+# its chunks in memory.
+#
+# Runs in temporary namespaces. Needs root and the programs that scripts/setup unpacks.
+# ROUNDS: the number of measurements [default: 3].
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ "${1-}" = inside ] || exec unshare --net --mount --pid --fork --kill-child --mount-proc "$0" inside
@@ -69,7 +72,8 @@ stop_cluster() {
   wait_for no_daemon_runs
 }
 
-# run_workload WORKLOAD PROCESSES: prints the files a second. Files are read through another mount than the one that has written them.
+# run_workload WORKLOAD PROCESSES: prints the files per second. Files are written and read through
+# different mounts.
 run_workload() {
   local name=$1 offset=0 directories=() process
   [ "$1" != read ] || { name='write' offset=1; }

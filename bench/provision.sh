@@ -1,15 +1,18 @@
 #!/bin/bash
-# Makes the cluster of tests/lab/inventories/small.yaml by hand: the packages, files and commands that mfsctl uses, each as early as it can run, and
-# nothing looked at before. It is what bench/provision measures mfsctl against.
-# usage: bench/provision.sh DIR     DIR has ssh_config, and files/NODE.tar with the configuration of each node
+# The shell baseline of bench/provision. Builds the cluster of tests/lab/inventories/small.yaml with
+# the packages, files and commands that mfsctl uses. Each step runs as early as possible, and
+# without prior checks.
+# usage: bench/provision.sh DIR
+# DIR contains ssh_config, and files/NODE.tar with the configuration of each node.
 set -euo pipefail
 dir=$1
 scripts=$(dirname "$0")/../playbooks/files
 on() { ssh -F "$dir/ssh_config" "$1" "sh -eus" -- "${@:2}"; }
-# Ends with the first part that fails.
+# together PID...: waits for these background jobs, and exits if one has failed.
 together() { for part; do wait "$part"; done; }
 
-# packages NODE PACKAGE...: installed without starting a daemon, then the files of the node; those that say where packages are come first.
+# packages NODE PACKAGE...: installs the package sources, then the packages without starting their
+# daemons, then the node's configuration files.
 packages() {
   ssh -F "$dir/ssh_config" "$1" tar -C / -xpf - etc/apt <"$dir/files/$1.tar"
   on "$@" <<'END'
@@ -69,7 +72,7 @@ until [ -s /var/lib/mfs/metadata_ml.mfs.back ]; do sleep 0.5; done
 END
 }
 
-# What holds votes is a witness.
+# witness NODE: sets up the service that stores the node's vote.
 witness() {
   on "$1" <<'END'
 [ ! -e /etc/systemd/system/mfs-witness.socket ] || systemctl -q enable --now mfs-witness.socket

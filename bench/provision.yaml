@@ -1,5 +1,6 @@
-# The provision of tests/lab/inventories/small.yaml with Ansible: the same packages and files as mfsctl's, with the modules made for each thing. What
-# does not depend on another host runs on all at once. bench/provision measures mfsctl against it; ansible.cfg is beside this file.
+# The Ansible baseline of bench/provision, configured by ansible.cfg in this directory. Provisions
+# tests/lab/inventories/small.yaml with the same packages and files as mfsctl, using Ansible's
+# dedicated modules. Tasks that depend on no other host run on all hosts in parallel.
 - name: Packages and configuration
   hosts: all
   gather_facts: false

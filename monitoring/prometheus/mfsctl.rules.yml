@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: No metrics of any MooseFS cluster
           description: Neither the exporter nor the textfile collector delivers mfs_cluster_healthy. Check the exporter's unit.
-      # absent() is silent while another cluster is seen.
+      # absent() does not fire while another cluster still reports the metric.
       - alert: MfsctlClusterNotSeen
         expr: (max by (cluster) (max_over_time(mfs_cluster_healthy[1w])) unless max by (cluster) (mfs_cluster_healthy)) and on () count(mfs_cluster_healthy)
         for: 10m
@@ -19,7 +19,8 @@ groups:
         annotations:
           summary: No metrics of {{ $labels.cluster }}, which was monitored in the last 7 days
           description: Check its exporter's unit. If the cluster was removed, silence this alert for a week.
-      # The file of each cluster has a name that ends so; the node exporter serves an old one for good.
+      # Each cluster's file name must end in mfs.prom. The node exporter serves a stale file
+      # indefinitely.
       - alert: MfsctlFileOld
         expr: time() - node_textfile_mtime_seconds{file=~".*mfs.prom"} > 600
         for: 2m
@@ -44,8 +45,9 @@ groups:
           summary: The MooseFS master of {{ $labels.cluster }} does not answer
           description: Clients hang, unless the exporter reaches no node because its own network is down. mfsctl ha status shows what is missing; mfsctl logs masters --since 15m shows why.
       - alert: MooseFSTwoPrimaries
-        # Each exporter is judged alone: of two, one still shows the node that was active a minute ago.
-        # Connected, DRBD refuses a second Primary: then one of the two was seen before a switchover and one after it.
+        # Count per exporter, because a second one may still show the previous active master.
+        # Connected DRBD refuses a second Primary, so two connected Primaries only mean that one was
+        # sampled before a switchover and the other after it.
         expr: max by (cluster) (sum without (node) (mfs_drbd_primary)) > 1 and on (cluster) min by (cluster) (mfs_drbd_connected) == 0
         labels: {severity: critical}
         annotations:
@@ -92,7 +94,7 @@ groups:
         annotations:
           summary: The metadata volume on {{ $labels.node }} has {{ $value | humanizePercentage }} free
           description: mfsctl grow makes it larger while the cluster runs.
-      # Older metadata come after an outage: the last version before that must still be in the range.
+      # Older metadata appears after an outage, so the range must reach back to before the outage.
       - alert: MooseFSMetadataWentBack
         expr: resets(mfs_metadata_version[1h]) > 0
         labels: {severity: critical}
@@ -119,7 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Chunkserver {{ $labels.node }} is not connected
-      # Each time it is back before the alerts above would fire.
+      # Catches repeated disconnections that are each too short for the alerts above.
       - alert: MooseFSConnectionFlaps
         expr: changes(mfs_chunkserver_connected[1h]) > 4 or changes(mfs_drbd_connected[1h]) > 4
         labels: {severity: warning}
@@ -169,7 +171,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} cannot be reached over ssh"
-      # Everything that has no separate rule here. An exporter judges by the inventory that it read at its start.
+      # Covers all findings without a rule of their own. An exporter compares the cluster with the
+      # inventory that it read at startup.
       - alert: MooseFSCritical
         expr: mfs_finding{severity="critical"} > 0
         for: 2m

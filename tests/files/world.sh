@@ -1,6 +1,7 @@
 #!/bin/sh
-# A MooseFS in namespaces of its own: a master, two chunkservers, one mount, and one sshd that stands for every node.
-# Its first process ends when its input closes, and everything ends with it: no process, mount or address stays.
+# Runs MooseFS in private namespaces: a master, two chunkservers, one mount, and one sshd that acts
+# as every node. This script is PID 1 and exits when its standard input closes, which removes all of
+# the processes, mounts and addresses.
 #
 # usage: unshare --net --mount --pid --fork --kill-child world.sh DIR PROGRAMS      (DIR has the keys `host` and `authorized`)
 set -eu
@@ -9,13 +10,13 @@ PATH=$programs/usr/sbin:$programs/usr/bin:$PATH
 mount --make-rprivate /
 mount -t proc proc /proc
 mount -t tmpfs tmpfs /run
-# The masters' journal must not reach this computer's own.
+# Keep the masters' journal out of the host's /var/log.
 mount -t tmpfs tmpfs /var/log
-# What this computer's root has there for a login is no part of a node.
+# Logins to the nodes must not run the host's /root/.bashrc.
 [ ! -e /root/.bashrc ] || mount --bind /dev/null /root/.bashrc
 mkdir -p /run/sshd "$dir/mnt"
 
-# Addresses of the nodes; chunkservers refuse loopback's own.
+# Add the nodes' addresses. Chunkservers reject addresses in 127.0.0.0/8.
 ip link set lo up
 for last in 11 41 42 43 44 47; do
     ip address add "172.31.0.$last/24" dev lo
@@ -93,7 +94,7 @@ until mfsmount "$dir/mnt" -H 172.31.0.47 -o mfsnice=0 >"$dir/mount.log" 2>&1; do
     }
     sleep 0.2
 done
-# The first file needs both chunkservers with room.
+# Wait until both chunkservers accept chunks, so that the first file gets two replicas.
 tries=0
 until (echo ready >"$dir/mnt/.ready") 2>/dev/null && [ "$(mfsfileinfo "$dir/mnt/.ready" 2>/dev/null | grep -c 'copy 2: ')" = 1 ]; do
     tries=$((tries + 1))
@@ -104,7 +105,7 @@ until (echo ready >"$dir/mnt/.ready") 2>/dev/null && [ "$(mfsfileinfo "$dir/mnt/
     sleep 0.2
 done
 mfssettrashtime 0 "$dir/mnt/.ready" >/dev/null
-# An export may forbid it.
+# An export with `disable=` may forbid the deletion.
 grep -q disable= "$dir/mfsexports.cfg" || rm "$dir/mnt/.ready"
 echo ready
 cat >/dev/null

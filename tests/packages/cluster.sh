@@ -1,10 +1,11 @@
 #!/bin/sh
-# Run by tests/packages.rs in a bare Debian whose only addition is the package of mfsctl: a cluster from nothing.
+# Builds a cluster from scratch. tests/packages.rs runs it on a minimal Debian with only the mfsctl
+# package added.
 set -eux
 export HOME=/root DEBIAN_FRONTEND=noninteractive
 cd /root
 
-# What the system lacks is named, with the line that installs it.
+# `lab up` must fail, and print the command that installs the missing packages.
 if mfsctl -i cluster.yaml lab --name dist up 2>lacks; then exit 1; fi
 cat lacks >&2
 missing=$(sed -n 's/.*apt-get install //p' lacks)

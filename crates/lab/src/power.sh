@@ -1,7 +1,7 @@
 #!/bin/bash
-# The machine's power button. A User-Mode Linux that restarts executes its own argv[0],
-# which is this file, in the same process. What the old kernel left behind, helper
-# processes and open files, still holds the network card: both go before the new one starts.
+# Boots a machine. On reboot, User-Mode Linux executes its argv[0], which is this file, in the same
+# process. The old kernel's open files and helper processes still hold the network device, so they
+# are closed and killed before the new kernel starts.
 for fd in /proc/self/fd/*; do
 	fd=${fd##*/}
 	if ((fd > 2)); then eval "exec $fd>&-"; fi
@@ -26,8 +26,9 @@ for ((tries = 0; tries < 100; tries++)); do
 	sleep 0.02
 done
 
-# Now and then a User-Mode Linux loses its timer: its clock stands still, and all in it that waits. The timer's signal
-# makes it set it again, and does nothing else to it. Only a kernel that takes this signal gets it: it would end another.
+# User-Mode Linux occasionally loses its timer, which stops its clock and all sleeping processes.
+# SIGALRM makes it rearm the timer, and has no other effect. The signal is only sent once the kernel
+# has a handler for it, because it would otherwise be fatal.
 keep_awake() {
 	local key value pause
 	exec {pause}<> <(:)

@@ -1,4 +1,4 @@
-# A pair of masters that tells people what happens to it; the test plays the mail servers at the bridge.
+# A master pair that sends alerts. The test runs mock mail servers on the lab's bridge.
 name: alerts
 vip: 172.16.3.47
 masters: {disk: /dev/ubdb, size: 512MiB}

@@ -1,4 +1,4 @@
-# Two masters, and three witnesses: two chunkservers and the client. What the scenarios change stands here with its usual value.
+# Two masters and three witnesses (two chunkservers and the client). Defaults that the scenarios edit are written out.
 name: changed
 vip: {address: 172.16.19.47, name: mfsmaster}
 masters: {disk: /dev/ubdb, size: 512MiB}

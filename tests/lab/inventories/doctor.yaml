@@ -1,4 +1,4 @@
-# Two masters, one chunkserver with two disks, one client: enough for what goes wrong on a cluster that serves.
+# Two masters, one chunkserver with two disks, and one client, for faults in a running cluster.
 name: doctor
 vip: 172.16.1.47
 masters: {disk: /dev/ubdb, size: 512MiB}

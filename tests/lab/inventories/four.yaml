@@ -1,4 +1,4 @@
-# MooseFS 4: two masters, three chunkservers, one client that sees everything and one with nothing of its own.
+# MooseFS 4 with two masters, three chunkservers and two clients, of which one mounts the root.
 name: four
 vip: 172.16.4.47
 masters: {disk: /dev/ubdb, size: 512MiB}
@@ -6,7 +6,7 @@ drbd: {secret: four-drbd-secret}
 moosefs:
   version: 4
   auth: four-auth-code
-  # Data leave a disk as soon as they may.
+  # Shorter delays, so that chunks move off a disk as early as possible.
   master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}
 ha: {witness_secret: four-witness-secret}
 exports:

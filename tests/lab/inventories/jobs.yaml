@@ -1,4 +1,4 @@
-# A cluster with all kinds of scheduled jobs. No metalogger survives the masters. The test plays the web servers at the bridge.
+# A cluster with all kinds of scheduled jobs. Only the masters run metaloggers. The test runs mock web servers on the lab's bridge.
 name: jobs
 vip: 172.16.29.47
 masters: {disk: /dev/ubdb, size: 512MiB}

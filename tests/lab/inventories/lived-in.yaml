@@ -1,4 +1,4 @@
-# Machines as people have them: one chunkserver's disk is behind device mapper, one login is with sudo.
+# Machines with real-world quirks, such as a disk behind device mapper and a login that needs sudo.
 name: lived-in
 vip: 172.16.7.47
 masters: {disk: /dev/ubdb, size: 512MiB}

@@ -1,4 +1,4 @@
-# Two masters that elect with a password, three chunkservers that are witnesses too, one client that writes through an export with one.
+# Two masters, three chunkservers that are also witnesses, and a client. VRRP and the client's export use passwords.
 name: secrets
 vip: 172.16.18.47
 masters: {disk: /dev/ubdb, size: 512MiB}

@@ -1,4 +1,4 @@
-# Two masters, two chunkservers, a client, and secrets of every kind that no bundle may hold.
+# Two masters, two chunkservers, a client, and every kind of secret that a support bundle must omit.
 name: seeing
 vip: 172.16.16.47
 masters: {disk: /dev/ubdb, size: 512MiB}

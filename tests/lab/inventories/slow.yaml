@@ -1,4 +1,4 @@
-# Two masters, two chunkservers that can be held against each other, two clients: enough to say who makes it slow.
+# Two masters, two chunkservers and two clients, so that a slow or busy node stands out.
 name: slow
 vip: 172.16.1.47
 masters: {disk: /dev/ubdb, size: 512MiB}

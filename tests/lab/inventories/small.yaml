@@ -1,4 +1,4 @@
-# Two masters, one chunkserver, one client: enough for what goes wrong.
+# A minimal cluster for fault tests, with two masters, one chunkserver and one client.
 name: small
 vip: 172.16.1.47
 masters: {disk: /dev/ubdb, size: 512MiB}
@@ -13,6 +13,6 @@ clients:
 nodes:
   m1: {address: 172.16.1.41, roles: [master, metalogger]}
   m2: {address: 172.16.1.42, roles: [master, metalogger], storage: {size: 512MiB}}
-  # The lab gives processors in turn: m1, for which all wait, shares one with the client, which has the least to do.
+  # CPUs are assigned round-robin, so m1, the bottleneck, shares one with the mostly idle client.
   cl: {address: 172.16.1.11, roles: [client]}
   cs: {address: 172.16.1.43, roles: [chunkserver]}

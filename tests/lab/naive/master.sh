@@ -1,6 +1,7 @@
 #!/bin/sh
-# What NOT to do: the hand-made pair's notify_master, with `-a` added and a retry, so that it is measured at its best. No votes,
-# no fencing, no look at the metadata: a cut between the masters makes two of them.
+# What NOT to do: the hand-built pair's notify_master, with `-a` and a retry added for a fair
+# comparison. It has no quorum, fencing or metadata check, so a network partition produces two
+# active masters.
 exec >>/root/naive/log 2>&1
 echo "$(date +%s.%N) begin"
 for _ in 1 2 3 4 5 6 7 8; do

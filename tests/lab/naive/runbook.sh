@@ -1,12 +1,13 @@
 #!/bin/bash
-# What NOT to do: the pair of the runbook, built by hand, with its mistakes. A part a call; its files come first (see tests/lab/provisioning/adopt.rs).
+# What NOT to do: builds the runbook's pair by hand, including its mistakes. Each call runs one
+# step, whose files must be in place already (see tests/lab/provisioning/adopt.rs).
 # usage: runbook.sh packages PACKAGE... | volume | primary | master | standby | chunkserver | client
 set -eu
 export DEBIAN_FRONTEND=noninteractive
 device=/dev/vdb
 
 packages() {
-	# Here apt has no way to anywhere but the lab's own repository.
+	# In the lab, apt can reach only the lab's own repository.
 	mkdir -p /root/sources
 	for list in /etc/apt/sources.list /etc/apt/sources.list.d/*; do
 		case $list in */moosefs.list) ;; *) [ ! -e "$list" ] || mv "$list" /root/sources/ ;; esac
@@ -32,7 +33,7 @@ volume() {
 	mkdir -p /data/drbd
 }
 
-# Not in the runbook: the first synchronisation would take half an hour.
+# Not in the runbook: speeds up the initial sync, which would take half an hour.
 quick() { drbdadm disk-options --c-plan-ahead=0 --resync-rate=200M --c-min-rate=0 mfs || :; }
 
 primary() {
@@ -47,7 +48,7 @@ master() {
 	mkdir -p "$data"
 	printf 'MFSM NEW' >"$data/metadata.mfs"
 	chown -R mfs:mfs "$data"
-	# Not in the runbook: after its first hour mfsmaster has stored its metadata; a stop does the same.
+	# Not in the runbook: stopping mfsmaster saves the metadata, as its first hourly save would.
 	mfsmaster start
 	sleep 2
 	mfsmaster stop
@@ -60,7 +61,7 @@ master() {
 
 standby() {
 	quick
-	# It was tried out before the volume was mounted.
+	# Simulate the leftovers of a trial before the volume was mounted.
 	mkdir -p /data/drbd/mfs
 	chmod +x /etc/keepalived/script/*.sh
 	systemctl start keepalived
