@@ -5,7 +5,7 @@
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCause,
     Millis, NodeObservation, OperatorCommand, PersistentState, RequestedRole, StatusEvent,
-    WitnessVerb,
+    VoteToken, WitnessVerb,
 };
 
 use crate::keepalived::VrrpState;
@@ -201,121 +201,15 @@ impl Simulation {
         let persistent = &master.core.persistent;
         let requested_role = master.core.runtime.requested_role;
         let paused = now < master.core.runtime.hold_until;
-        let has_resources = observed.is_primary() || observed.mounted || observed.master_running;
+
         match *action {
-            CoreAction::QueryWitness { verb, token, .. } => match verb {
-                WitnessVerb::ReportInSync => !observed.is_in_sync(),
-                WitnessVerb::Release => persistent.held_votes == Some(token),
-                WitnessVerb::Seize => {
-                    !persistent.votes_forced
-                        && call.event != CoreEvent::Operator(OperatorCommand::SeizeVotes)
-                }
-                WitnessVerb::Hold if persistent.votes_forced => true,
-                WitnessVerb::Claim if self.has_newest_data_on_failed_disk(node) => false,
-                // Only a node that serves or is elected, or that has the only disk with the newest
-                // data, may claim votes.
-                WitnessVerb::Claim | WitnessVerb::Hold => {
-                    let needs_none = observed.has_up_to_date_peer()
-                        || (verb == WitnessVerb::Hold
-                            && observed.is_connected()
-                            && observed.master_listening);
-                    let has_newest = observed.has_diskless_peer()
-                        || (observed.disk == DrbdDiskState::Diskless
-                            && observed.is_peer_known_stale());
-                    history.pending_fence.is_none()
-                        && (needs_none
-                            || !(observed.is_primary()
-                                || requested_role == RequestedRole::Master
-                                || has_newest))
-                }
-                WitnessVerb::Get => false,
-            },
+            CoreAction::QueryWitness { verb, token, .. } => {
+                self.is_query_forbidden(node, call, verb, token)
+            }
             // Clients wait while DRBD waits for the fence handler, so no routine report may compete
             // with its claim.
             CoreAction::QueryPeer { .. } => history.pending_fence.is_some() && master.fence_pending,
-            CoreAction::RunStep(FailoverStep::DrbdUp) => {
-                let comes_up = history.drbd_up_at.is_some_and(|at| now < at + 20_000);
-                master.drbd_up || master.taken_down || comes_up
-            }
-            CoreAction::RunStep(FailoverStep::DrbdDown) => {
-                observed.is_primary() || history.running_step.is_some()
-            }
-            CoreAction::RunStep(FailoverStep::ReconnectDrbd) => {
-                let pause = if master.reconnect_attempts >= Some(5) { 590_000 } else { 25_000 };
-                observed.link != DrbdLinkState::StandAlone
-                    || paused
-                    || master.taken_down
-                    || history.reconnected_at.is_some_and(|at| now < at + pause)
-            }
-            CoreAction::RunStep(FailoverStep::RestartKeepalived) => {
-                matches!(requested_role, RequestedRole::Master | RequestedRole::Backup)
-                    || paused
-                    || observed.is_primary()
-                    || !master.healthy
-            }
-            CoreAction::RunStep(FailoverStep::KillMaster) => {
-                !master.fence_pending && (master.hangs_since.is_none() || paused)
-            }
-            CoreAction::RunStep(
-                FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume,
-            ) if requested_role != RequestedRole::Master || persistent.stay_down => true,
-            // DRBD would allow this and read from the peer, but the service would end with the next
-            // short loss of the connection.
-            CoreAction::RunStep(FailoverStep::PromoteDrbd | FailoverStep::MountVolume)
-                if master.session != 0
-                    && matches!(
-                        master.disk,
-                        DrbdDiskState::Inconsistent | DrbdDiskState::Outdated
-                    ) =>
-            {
-                true
-            }
-            CoreAction::RunStep(FailoverStep::PromoteDrbd) => {
-                observed.is_primary()
-                    || observed.disk == DrbdDiskState::Diskless
-                    || (observed.is_connected() && observed.peer_role == DrbdRole::Primary)
-            }
-            // Outside a promotion, the virtual IP is restored only on the rightful active master.
-            CoreAction::RunStep(FailoverStep::AddVip) if observed.master_listening => {
-                observed.has_vip
-                    || paused
-                    || (master.fence_pending && history.pending_fence.is_some())
-                    || self.is_cut_off(node)
-            }
-            CoreAction::RunStep(FailoverStep::AddVip) => {
-                !observed.is_primary()
-                    || history.running_step.is_some_and(|step| step != FailoverStep::StartMaster)
-            }
-            CoreAction::RunStep(FailoverStep::MountVolume) => {
-                observed.disk == DrbdDiskState::Diskless
-                    || (observed.has_diskless_peer() && self.lacks_votes(node))
-            }
-            CoreAction::RunStep(FailoverStep::StartMaster) => {
-                observed.master_listening || !observed.mounted
-            }
-            CoreAction::RunStep(FailoverStep::StopMaster)
-                if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) =>
-            {
-                false
-            }
-            CoreAction::RunStep(FailoverStep::StopMaster) => {
-                !has_resources
-                    || self.must_serve_until_commit == Some((node, self.fault_count))
-                    || self.must_keep_serving(node, &observed)
-            }
-            CoreAction::RunStep(FailoverStep::RemoveVip) => {
-                (!has_resources && !observed.has_vip)
-                    || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
-            }
-            // A copy is overwritten automatically only if the peer serves.
-            CoreAction::RunStep(FailoverStep::FullResync)
-                if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) =>
-            {
-                let has_peer_served = self.nodes[1 - node].role == DrbdRole::Primary
-                    || self.now < self.last_fault_change_at + 5_000;
-                master.drbd_up || paused || !has_peer_served
-            }
-            CoreAction::RunStep(FailoverStep::KeepRolledBackDisk) => master.drbd_up,
+            CoreAction::RunStep(step) => self.is_step_forbidden(node, call, step),
             CoreAction::AnswerFence(true) => {
                 !observed.is_primary()
                     && master.has_unreadable_state()
@@ -355,6 +249,144 @@ impl Simulation {
                     || persistent.stay_down
                     || (event == StatusEvent::MasterRestarting && (!sound || restarted_recently))
             }
+            _ => false,
+        }
+    }
+
+    /// Returns whether the core must not send this request to a witness.
+    fn is_query_forbidden(
+        &self,
+        node: usize,
+        call: &CoreCall,
+        verb: WitnessVerb,
+        token: VoteToken,
+    ) -> bool {
+        let master = &self.nodes[node];
+        let observed = call.observed;
+        let history = &master.history;
+        let persistent = &master.core.persistent;
+        let requested_role = master.core.runtime.requested_role;
+
+        match verb {
+            WitnessVerb::ReportInSync => !observed.is_in_sync(),
+            WitnessVerb::Release => persistent.held_votes == Some(token),
+            WitnessVerb::Seize => {
+                !persistent.votes_forced
+                    && call.event != CoreEvent::Operator(OperatorCommand::SeizeVotes)
+            }
+            WitnessVerb::Hold if persistent.votes_forced => true,
+            WitnessVerb::Claim if self.has_newest_data_on_failed_disk(node) => false,
+            // Only a node that serves or is elected, or that has the only disk with the newest
+            // data, may claim votes.
+            WitnessVerb::Claim | WitnessVerb::Hold => {
+                let needs_none = observed.has_up_to_date_peer()
+                    || (verb == WitnessVerb::Hold
+                        && observed.is_connected()
+                        && observed.master_listening);
+                let has_newest = observed.has_diskless_peer()
+                    || (observed.disk == DrbdDiskState::Diskless && observed.is_peer_known_stale());
+                let may_claim =
+                    observed.is_primary() || requested_role == RequestedRole::Master || has_newest;
+
+                history.pending_fence.is_none() && (needs_none || !may_claim)
+            }
+            WitnessVerb::Get => false,
+        }
+    }
+
+    /// Returns whether the core must not run `step` in the master's current state.
+    fn is_step_forbidden(&self, node: usize, call: &CoreCall, step: FailoverStep) -> bool {
+        let master = &self.nodes[node];
+        let observed = call.observed;
+        let now = self.uptime(node);
+        let history = &master.history;
+        let persistent = &master.core.persistent;
+        let requested_role = master.core.runtime.requested_role;
+        let paused = now < master.core.runtime.hold_until;
+        let has_resources = observed.is_primary() || observed.mounted || observed.master_running;
+
+        match step {
+            FailoverStep::DrbdUp => {
+                let comes_up = history.drbd_up_at.is_some_and(|at| now < at + 20_000);
+                master.drbd_up || master.taken_down || comes_up
+            }
+            FailoverStep::DrbdDown => observed.is_primary() || history.running_step.is_some(),
+            FailoverStep::ReconnectDrbd => {
+                let pause = if master.reconnect_attempts >= Some(5) { 590_000 } else { 25_000 };
+                observed.link != DrbdLinkState::StandAlone
+                    || paused
+                    || master.taken_down
+                    || history.reconnected_at.is_some_and(|at| now < at + pause)
+            }
+            FailoverStep::RestartKeepalived => {
+                matches!(requested_role, RequestedRole::Master | RequestedRole::Backup)
+                    || paused
+                    || observed.is_primary()
+                    || !master.healthy
+            }
+            FailoverStep::KillMaster => {
+                !master.fence_pending && (master.hangs_since.is_none() || paused)
+            }
+            FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume
+                if requested_role != RequestedRole::Master || persistent.stay_down =>
+            {
+                true
+            }
+            // DRBD would allow this and read from the peer, but the service would end with the next
+            // short loss of the connection.
+            FailoverStep::PromoteDrbd | FailoverStep::MountVolume
+                if master.session != 0
+                    && matches!(
+                        master.disk,
+                        DrbdDiskState::Inconsistent | DrbdDiskState::Outdated
+                    ) =>
+            {
+                true
+            }
+            FailoverStep::PromoteDrbd => {
+                observed.is_primary()
+                    || observed.disk == DrbdDiskState::Diskless
+                    || (observed.is_connected() && observed.peer_role == DrbdRole::Primary)
+            }
+            // Outside a promotion, the virtual IP is restored only on the rightful active master.
+            FailoverStep::AddVip if observed.master_listening => {
+                observed.has_vip
+                    || paused
+                    || (master.fence_pending && history.pending_fence.is_some())
+                    || self.is_cut_off(node)
+            }
+            FailoverStep::AddVip => {
+                !observed.is_primary()
+                    || history.running_step.is_some_and(|step| step != FailoverStep::StartMaster)
+            }
+            FailoverStep::MountVolume => {
+                observed.disk == DrbdDiskState::Diskless
+                    || (observed.has_diskless_peer() && self.lacks_votes(node))
+            }
+            FailoverStep::StartMaster => observed.master_listening || !observed.mounted,
+            FailoverStep::StopMaster
+                if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) =>
+            {
+                false
+            }
+            FailoverStep::StopMaster => {
+                !has_resources
+                    || self.must_serve_until_commit == Some((node, self.fault_count))
+                    || self.must_keep_serving(node, &observed)
+            }
+            FailoverStep::RemoveVip => {
+                (!has_resources && !observed.has_vip)
+                    || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
+            }
+            // A copy is overwritten automatically only if the peer serves.
+            FailoverStep::FullResync
+                if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) =>
+            {
+                let has_peer_served = self.nodes[1 - node].role == DrbdRole::Primary
+                    || self.now < self.last_fault_change_at + 5_000;
+                master.drbd_up || paused || !has_peer_served
+            }
+            FailoverStep::KeepRolledBackDisk => master.drbd_up,
             _ => false,
         }
     }
@@ -399,6 +431,7 @@ impl Simulation {
         let runtime = &master.core.runtime;
         let runs_step = |step| actions.contains(&CoreAction::RunStep(step));
         let is_observation = matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged);
+
         let deposed = call.requested_role == RequestedRole::Master
             && observed.master_listening
             && !call.paused
@@ -428,6 +461,7 @@ impl Simulation {
             actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)));
         let held_back =
             history.pending_fence.is_some() && !answers_fence && !history.in_requested_restart;
+
         let requirements = [
             (
                 *persistent != call.persistent && !actions.contains(&CoreAction::PersistState),
@@ -468,21 +502,26 @@ impl Simulation {
             ),
         ];
 
-        let history = &mut self.nodes[node].history;
         if is_observation {
-            history.was_in_sync = observed.is_in_sync();
-            history.standby_went_down = match observed.role {
-                DrbdRole::Unknown => {
-                    history.standby_went_down.map(|has_seen| has_seen || *event == CoreEvent::Tick)
-                }
-                _ => (history.was_in_sync && observed.peer_role == DrbdRole::Primary)
-                    .then_some(false),
-            };
+            self.remember_observation(node, call);
         }
-
         if answers_fence {
-            history.pending_fence = None;
+            self.nodes[node].history.pending_fence = None;
         }
         self.record_first_broken_rule(node, &requirements);
+    }
+
+    /// Records what the core has seen of DRBD in this call, for the checks of later calls.
+    fn remember_observation(&mut self, node: usize, call: &CoreCall) {
+        let CoreCall { event, observed, .. } = call;
+        let history = &mut self.nodes[node].history;
+
+        history.was_in_sync = observed.is_in_sync();
+        history.standby_went_down = match observed.role {
+            DrbdRole::Unknown => {
+                history.standby_went_down.map(|has_seen| has_seen || *event == CoreEvent::Tick)
+            }
+            _ => (history.was_in_sync && observed.peer_role == DrbdRole::Primary).then_some(false),
+        };
     }
 }

@@ -64,8 +64,10 @@ impl Simulation {
         master.agent_running = true;
         master.reconnect_attempts = None;
         master.agent_witness_set = disk.witness_set;
-        (master.history, master.decisions, master.rates, master.liveness_timers) =
-            Default::default();
+        master.history = Default::default();
+        master.decisions = Default::default();
+        master.rates = Default::default();
+        master.liveness_timers = Default::default();
         master.rates.last_unhealthy_at = self.now;
         master.masks = Default::default();
 

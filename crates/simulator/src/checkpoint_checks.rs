@@ -74,26 +74,43 @@ impl Simulation {
         if self.is_legacy_master[node] {
             return;
         }
+
         let master = &self.nodes[node];
-        let history = &master.checkpoints;
-        let before = &call.persistent;
-        let after = &master.core.persistent;
+        let checkpoint = master.core.persistent.checkpoint;
+        let is_new_checkpoint =
+            call.event == CoreEvent::Tick && checkpoint != call.persistent.checkpoint;
         let reports = |event| actions.contains(&CoreAction::Report(event));
         let asks_peer = actions.iter().any(|action| matches!(action, CoreAction::QueryPeer { .. }));
-        let is_new_checkpoint =
-            call.event == CoreEvent::Tick && after.checkpoint != before.checkpoint;
-        let has_waited =
-            history.has_asked_peer && (history.is_checked || self.uptime(node) >= BOOT_WAIT_MS);
-        let is_reply =
-            matches!(call.event, CoreEvent::PeerReplied(_) | CoreEvent::WitnessReplied { .. });
-        let learns_of_system_rollback = is_reply && after.data_uncertain && !before.data_uncertain;
 
-        // A disk that has nothing beyond a checkpoint of both masters cannot be told from one that
-        // was rolled back with the system disk.
-        let is_at_checkpoint = master.knowledge.lost_system_state
-            && master.backing_disk.records.last() <= after.checkpoint.replicated_offset;
+        let evidence = self.peer_evidence_rules(node, call, actions);
+        let order = self.checkpoint_order_rules(node, call, actions, is_new_checkpoint);
+        let reporting = self.rollback_report_rules(node, call, actions);
+        let broken = evidence.into_iter().chain(order).chain(reporting).find(|(broken, _)| *broken);
+        self.record_first_broken_rule(node, broken.as_slice());
+
+        let master = &mut self.nodes[node];
+        if is_new_checkpoint {
+            master.checkpoints.last_made = Some((master.agent_start_number, checkpoint.sequence));
+        }
+
+        master.checkpoints.is_checkpoint_known &= !is_new_checkpoint;
+        master.checkpoints.has_reported_system_rollback |= reports(StatusEvent::SystemRolledBack);
+        master.checkpoints.owes_report &= !(asks_peer && call.observed.is_connected());
+    }
+
+    /// Evaluates the rules for what a master concludes from its peer's reply.
+    fn peer_evidence_rules(
+        &self,
+        node: usize,
+        call: &CoreCall,
+        actions: &[CoreAction],
+    ) -> [(bool, &'static str); 2] {
+        let master = &self.nodes[node];
+        let history = &master.checkpoints;
+        let after = &master.core.persistent;
         let peer_reply = if let CoreEvent::PeerReplied(reply) = call.event { reply } else { None };
         let disk = master.backing_disk.position();
+
         let hears_of_lost_changes = master.knowledge.lost_disk_state
             && !master.drbd_up
             && history.has_read_disk
@@ -109,11 +126,8 @@ impl Simulation {
                     <= source.replicated_offset.max(after.checkpoint.replicated_offset);
             !was_replicated && !reply.has_last_journal_record
         });
-        let follows_own_checkpoint = is_new_checkpoint
-            && history.last_made == Some((master.agent_start_number, before.checkpoint.sequence));
-        let trusted_offset =
-            master.core.runtime.rollback_check.trusted_position.unwrap_or_default().offset;
-        let rules = [
+
+        [
             (
                 hears_of_lost_changes && after.rolled_back_offset.is_none(),
                 "trusts a disk that lacks what its peer has seen on both",
@@ -123,6 +137,31 @@ impl Simulation {
                     && lacks_proof_of_age,
                 "discards a disk that may not be older",
             ),
+        ]
+    }
+
+    /// Evaluates the rules for what must precede a checkpoint, its report and the start of DRBD.
+    fn checkpoint_order_rules(
+        &self,
+        node: usize,
+        call: &CoreCall,
+        actions: &[CoreAction],
+        is_new_checkpoint: bool,
+    ) -> [(bool, &'static str); 5] {
+        let master = &self.nodes[node];
+        let history = &master.checkpoints;
+        let before = &call.persistent;
+        let after = &master.core.persistent;
+
+        let asks_peer = actions.iter().any(|action| matches!(action, CoreAction::QueryPeer { .. }));
+        let has_waited =
+            history.has_asked_peer && (history.is_checked || self.uptime(node) >= BOOT_WAIT_MS);
+        let follows_own_checkpoint = is_new_checkpoint
+            && history.last_made == Some((master.agent_start_number, before.checkpoint.sequence));
+        let trusted_offset =
+            master.core.runtime.rollback_check.trusted_position.unwrap_or_default().offset;
+
+        [
             (
                 follows_own_checkpoint && trusted_offset < before.checkpoint.position.offset,
                 "does not trust its own confirmed checkpoint",
@@ -147,6 +186,32 @@ impl Simulation {
                     && !history.was_read_durable,
                 "promises changes that a resync may discard",
             ),
+        ]
+    }
+
+    /// Evaluates the rules for when a master reports a rollback.
+    fn rollback_report_rules(
+        &self,
+        node: usize,
+        call: &CoreCall,
+        actions: &[CoreAction],
+    ) -> [(bool, &'static str); 4] {
+        let master = &self.nodes[node];
+        let history = &master.checkpoints;
+        let before = &call.persistent;
+        let after = &master.core.persistent;
+
+        let reports = |event| actions.contains(&CoreAction::Report(event));
+        let is_reply =
+            matches!(call.event, CoreEvent::PeerReplied(_) | CoreEvent::WitnessReplied { .. });
+        let learns_of_system_rollback = is_reply && after.data_uncertain && !before.data_uncertain;
+
+        // A disk that has nothing beyond a checkpoint of both masters cannot be told from one that
+        // was rolled back with the system disk.
+        let is_at_checkpoint = master.knowledge.lost_system_state
+            && master.backing_disk.records.last() <= after.checkpoint.replicated_offset;
+
+        [
             (
                 reports(StatusEvent::DiskRolledBack)
                     && (before.rolled_back_offset.is_some()
@@ -177,17 +242,6 @@ impl Simulation {
                     && after.rolled_back_offset.is_none(),
                 "trusts a disk that has nothing beyond the checkpoint that it had forgotten",
             ),
-        ];
-
-        self.record_first_broken_rule(node, &rules);
-        let master = &mut self.nodes[node];
-        if is_new_checkpoint {
-            master.checkpoints.last_made =
-                Some((master.agent_start_number, master.core.persistent.checkpoint.sequence));
-        }
-
-        master.checkpoints.is_checkpoint_known &= !is_new_checkpoint;
-        master.checkpoints.has_reported_system_rollback |= reports(StatusEvent::SystemRolledBack);
-        master.checkpoints.owes_report &= !(asks_peer && call.observed.is_connected());
+        ]
     }
 }

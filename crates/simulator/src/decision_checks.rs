@@ -271,7 +271,11 @@ impl Simulation {
             && observed.has_up_to_date_peer();
         let has_force_expired = !observed.is_primary()
             && master.forced_at.is_none_or(|at| self.uptime(node) >= at + 600_000);
-        let hears_of_newer_data = matches!(call.event, CoreEvent::PeerReplied(Some(reply)) if reply.has_newest_data_on_failed_disk);
+
+        let hears_of_newer_data = matches!(
+            call.event,
+            CoreEvent::PeerReplied(Some(reply)) if reply.has_newest_data_on_failed_disk
+        );
         let has_been_chosen = observed.is_primary() || before.held_votes.is_some();
         let rules = [
             (

@@ -144,36 +144,24 @@ impl Simulation {
         self.active_faults += 1;
         self.fault_count += 1;
         self.note_disturbance(&fault);
+        self.apply_fault(index, fault, active);
+
+        // Neither a partition nor a missing quorum justifies a move alone, but both together do.
+        if !self.can_reach(0, 1) && !self.can_majority_vote() {
+            self.has_failover_cause = true;
+            self.may_move = true;
+        }
+        self.start_drbd_polling();
+    }
+
+    /// Applies the effect of `fault`, which is at `index` of the schedule and has resolved targets.
+    fn apply_fault(&mut self, index: usize, fault: InjectedFault, active: usize) {
+        let duration = self.schedule[index].duration;
         match fault {
             InjectedFault::PowerLoss(FaultTarget::Master(node))
             | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => self.cut_power(node),
-            InjectedFault::ForcedFailover => {
-                let standby = 1 - active;
-                // An operator forces a failover only to a standby that had all data.
-                if self.is_green(standby) && self.is_green(active) {
-                    self.schedule_at(self.now + 10_000, SimulationEvent::ForceFailover(standby));
-                    if self.random.one_in(2) {
-                        self.add_fault(ScheduledFault {
-                            at: self.now,
-                            fault: InjectedFault::WitnessesOff((0..WITNESS_COUNT).collect()),
-                            duration,
-                        });
-                    }
-                }
-                self.schedule[index].fault = InjectedFault::PowerLoss(FaultTarget::Master(active));
-                self.cut_power(active);
-            }
-            InjectedFault::LinksCut(links) => {
-                links.iter().for_each(|&(from, to)| self.link_cuts[from][to] += 1);
-                for node in 0..MASTER_COUNT {
-                    let reaches_witness = (MASTER_COUNT..MACHINE_COUNT).any(|witness| {
-                        self.can_reach(node, witness) && self.can_reach(witness, node)
-                    });
-                    if !reaches_witness {
-                        self.record_contact_loss(node);
-                    }
-                }
-            }
+            InjectedFault::ForcedFailover => self.begin_forced_failover(index, active),
+            InjectedFault::LinksCut(links) => self.cut_links(&links),
             InjectedFault::AdvertsLost(FaultTarget::Master(node)) => self.adverts_cut[node] += 1,
             InjectedFault::SlowNetwork(delay) => self.extra_latency += delay,
             InjectedFault::LostPackets(one_in) => self.packet_loss_one_in = one_in,
@@ -245,7 +233,8 @@ impl Simulation {
             InjectedFault::AgentUpgraded(FaultTarget::Master(node)) => {
                 self.kill_agent(node);
                 let master = &mut self.nodes[node];
-                (master.core.runtime.rollback_check, master.checkpoints) = Default::default();
+                master.core.runtime.rollback_check = Default::default();
+                master.checkpoints = Default::default();
                 self.start_agent(node);
             }
             InjectedFault::StandbyReinstalled => {
@@ -306,39 +295,8 @@ impl Simulation {
                 self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration))
             }
             InjectedFault::Switchover | InjectedFault::SwitchoverInterrupted(true) => {
-                let machine = &self.nodes[active];
-                let is_healthy_pair = self.is_green(0)
-                    && self.is_green(1)
-                    && self.active_faults == 1
-                    && machine.master_listening
-                    && !self.is_paused(active);
-                let before = machine.core.runtime.yield_until;
-                let can_switch_over =
-                    self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary;
-                self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration));
-                if !can_switch_over && self.nodes[active].core.runtime.yield_until > before {
-                    self.record_violation(
-                        ViolationKind::ForbiddenAction,
-                        "a planned move begins without a standby",
-                    );
-                }
-
-                self.must_serve_until_commit =
-                    is_healthy_pair.then_some((active, self.fault_count));
-                self.must_yield =
-                    self.must_serve_until_commit.filter(|_| fault != InjectedFault::Switchover);
-
-                let is_healthy_pair = is_healthy_pair.then_some(self.fault_count);
                 let reports_end = fault == InjectedFault::Switchover;
-                self.schedule_at(
-                    self.now + 100,
-                    SimulationEvent::SwitchoverPoll(SimulatedSwitchover {
-                        from: active,
-                        deadline: self.now + duration,
-                        fault_count_if_healthy: is_healthy_pair,
-                        reports_end,
-                    }),
-                );
+                self.begin_switchover(active, duration, reports_end);
             }
             InjectedFault::Hold(FaultTarget::Master(node)) => {
                 self.send_operator_command(node, OperatorCommand::Hold(duration))
@@ -367,13 +325,72 @@ impl Simulation {
             }
             _ => {}
         }
+    }
 
-        // Neither a partition nor a missing quorum justifies a move alone, but both together do.
-        if !self.can_reach(0, 1) && !self.can_majority_vote() {
-            self.has_failover_cause = true;
-            self.may_move = true;
+    /// Cuts the active master's power, and schedules an operator's forced failover.
+    fn begin_forced_failover(&mut self, index: usize, active: usize) {
+        let duration = self.schedule[index].duration;
+        let standby = 1 - active;
+
+        // An operator forces a failover only to a standby that had all data.
+        if self.is_green(standby) && self.is_green(active) {
+            self.schedule_at(self.now + 10_000, SimulationEvent::ForceFailover(standby));
+            if self.random.one_in(2) {
+                self.add_fault(ScheduledFault {
+                    at: self.now,
+                    fault: InjectedFault::WitnessesOff((0..WITNESS_COUNT).collect()),
+                    duration,
+                });
+            }
         }
-        self.start_drbd_polling();
+
+        self.schedule[index].fault = InjectedFault::PowerLoss(FaultTarget::Master(active));
+        self.cut_power(active);
+    }
+
+    /// Cuts network links, and records each master that then reaches no witness.
+    fn cut_links(&mut self, links: &[(usize, usize)]) {
+        links.iter().for_each(|&(from, to)| self.link_cuts[from][to] += 1);
+
+        for node in 0..MASTER_COUNT {
+            let reaches_witness = (MASTER_COUNT..MACHINE_COUNT)
+                .any(|witness| self.can_reach(node, witness) && self.can_reach(witness, node));
+            if !reaches_witness {
+                self.record_contact_loss(node);
+            }
+        }
+    }
+
+    /// Requests a switchover as mfsctl does, and records what is expected of the active master.
+    fn begin_switchover(&mut self, active: usize, duration: Millis, reports_end: bool) {
+        let machine = &self.nodes[active];
+        let is_healthy_pair = self.is_green(0)
+            && self.is_green(1)
+            && self.active_faults == 1
+            && machine.master_listening
+            && !self.is_paused(active);
+        let before = machine.core.runtime.yield_until;
+        let can_switch_over =
+            self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary;
+
+        self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration));
+        if !can_switch_over && self.nodes[active].core.runtime.yield_until > before {
+            self.record_violation(
+                ViolationKind::ForbiddenAction,
+                "a planned move begins without a standby",
+            );
+        }
+
+        self.must_serve_until_commit = is_healthy_pair.then_some((active, self.fault_count));
+        self.must_yield = self.must_serve_until_commit.filter(|_| !reports_end);
+
+        let switchover = SimulatedSwitchover {
+            from: active,
+            deadline: self.now + duration,
+            fault_count_if_healthy: is_healthy_pair.then_some(self.fault_count),
+            reports_end,
+        };
+        self.schedule_at(self.now + 100, SimulationEvent::SwitchoverPoll(switchover));
     }
 
     /// Ends the fault at `index` of the schedule, including any repair by an operator.

@@ -2,8 +2,8 @@
 //! [`Simulation::check_liveness`].
 
 use failover_core::{
-    DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole,
-    WitnessMask,
+    DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, NodeObservation,
+    RequestedRole, WitnessMask,
 };
 
 use crate::faults::InjectedFault;
@@ -79,7 +79,23 @@ impl Simulation {
         let observed = self.observe(node);
         let persistent = &master.core.persistent;
         let runtime = &master.core.runtime;
+
         let elected = master.vrrp == VrrpState::Master;
+        let alone = !observed.is_connected();
+        let serves =
+            observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
+        let standby = self.is_eligible_standby(node, &observed);
+        let unwanted =
+            !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
+                && self.uptime(node) >= runtime.keep_serving_until;
+        let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
+        let fence_pending = master.history.pending_fence.is_some();
+        let is_current = !self.is_legacy_master[node];
+        let peer_stays = runtime.requested_role == RequestedRole::Master
+            && master.healthy
+            && observed.is_connected()
+            && observed.peer_role == DrbdRole::Primary;
+
         let has_witnesses = self.witness_set.current != 0;
         let witnesses_reachable = self.can_all_witnesses_answer(node);
         let has_majority = self.holds_majority(node);
@@ -89,22 +105,33 @@ impl Simulation {
             <= self.current_witnesses().count()
             && has_witnesses
             && self.witness_set.previous.is_none();
-        let alone = !observed.is_connected();
-        let serves =
-            observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
-        let failed = !master.decisions.is_fault_peer_related
-            && runtime.fault.is_some_and(|(_, reason)| {
-                matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary)
-            });
-        let is_list_known_outdated =
-            master.knowledge.known_witness_epoch > master.agent_witness_set.epoch;
-        let standby = observed.role == DrbdRole::Secondary
-            && observed.is_in_sync()
-            && observed.peer_role == DrbdRole::Primary
-            && !persistent.stay_down
-            && !master.has_unreadable_state()
-            && !is_list_known_outdated
-            && !failed;
+        let has_abstention =
+            members_of(self.witness_set.current).any(|number| self.must_abstain(number));
+        let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
+        let quick_majority = self.count_reachable_witnesses(node) * 2
+            > self.current_witnesses().count()
+            && self.is_network_settled()
+            && may_vote;
+        let has_restored_witness = self
+            .schedule
+            .iter()
+            .any(|scheduled| matches!(scheduled.fault, InjectedFault::WitnessRolledBack(..)));
+        let has_blank_witness =
+            self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
+
+        let releasable = self.count_releasable_votes(node);
+        let can_claim_more = serves && witnesses_reachable && !self.has_all_known_votes(node);
+        let needs_no_quorum = persistent.votes_forced
+            || !has_witnesses
+            || (observed.is_peer_known_stale() && persistent.held_votes.is_none());
+        let lost_with_votes = master.drbd_up
+            && alone
+            && observed.disk == DrbdDiskState::Diskless
+            && observed.role == DrbdRole::Secondary
+            && persistent.held_votes.is_some();
+        let needs_votes = may_vote
+            && ((alone && observed.is_peer_known_stale())
+                || (observed.has_diskless_peer() && !persistent.data_outdated));
 
         // A disk that does not answer can neither be checked nor attached.
         let down = !master.drbd_up
@@ -112,29 +139,15 @@ impl Simulation {
             && !master.taken_down
             && !runtime.drbd_was_up
             && persistent.rolled_back_offset.is_none();
-        let unwanted =
-            !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
-                && self.uptime(node) >= runtime.keep_serving_until;
-        let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
-        let fence_pending = master.history.pending_fence.is_some();
-        let has_abstention =
-            members_of(self.witness_set.current).any(|number| self.must_abstain(number));
-        let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
         let can_be_checked = self.can_own_witnesses_confirm(node)
             || (witnesses_reachable && self.can_peer_answer(node));
         let has_checkpoint = !master.core.checkpoint_unreadable;
         let rolled_back = master.drbd_up
             && observed.role == DrbdRole::Secondary
             && persistent.rolled_back_offset.is_some();
-        let has_legacy_node =
-            self.has_legacy_master() || self.witnesses.iter().any(|witness| witness.is_legacy);
-        let has_unreported_changes = !has_legacy_node
-            && has_checkpoint
-            && master.drbd_up
-            && master.disk == DrbdDiskState::UpToDate
-            && !rolled_back
-            && master.history.unreported_offset.is_some();
 
+        let has_unreported_changes =
+            has_checkpoint && !rolled_back && self.has_unreported_changes(node);
         let is_checkpoint_overdue = has_unreported_changes
             && self.active_faults == 0
             && (serves || observed.is_in_sync())
@@ -144,57 +157,7 @@ impl Simulation {
             && self.can_peer_answer(node)
             && master.system_disk_slowdowns == 0
             && !master.disk_hangs;
-        let is_reachable = |number: &usize| self.is_witness_reachable(node, *number);
-        let holders = || {
-            members_of(self.witness_set.current)
-                .filter(is_reachable)
-                .filter_map(|number| self.witnesses[number].vote())
-        };
-        let is_contested = holders().any(|(holder, _)| holder != node)
-            && holders().filter(|(holder, _)| *holder == node).count() * 2
-                <= self.current_witnesses().count();
 
-        // A master whose settings come from a snapshot cannot release its votes at witnesses that
-        // they do not name.
-        let releasable = if self.rollback_counts[node] == 0 {
-            votes
-        } else {
-            self.count_votes_in(master.agent_witness_set.members(), node)
-        };
-
-        // Nor can it claim them there. An older release serves with such settings, because it does
-        // not detect the rollback.
-        let known_witnesses = master.agent_witness_set.members() & self.witness_set.current;
-        let has_all_known_votes = self.is_legacy_master[node]
-            && master.knowledge.has_unrepaired_rollback
-            && releasable == members_of(known_witnesses).count();
-        let can_claim_more = serves && witnesses_reachable && !has_all_known_votes;
-        let needs_no_quorum = persistent.votes_forced
-            || !has_witnesses
-            || (observed.is_peer_known_stale() && persistent.held_votes.is_none());
-        let has_restored_witness = self
-            .schedule
-            .iter()
-            .any(|scheduled| matches!(scheduled.fault, InjectedFault::WitnessRolledBack(..)));
-        let is_current = !self.is_legacy_master[node];
-        let has_blank_witness =
-            self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
-        let lost_with_votes = master.drbd_up
-            && alone
-            && observed.disk == DrbdDiskState::Diskless
-            && observed.role == DrbdRole::Secondary
-            && persistent.held_votes.is_some();
-        let needs_votes = may_vote
-            && ((alone && observed.is_peer_known_stale())
-                || (observed.has_diskless_peer() && !persistent.data_outdated));
-        let peer_stays = runtime.requested_role == RequestedRole::Master
-            && master.healthy
-            && observed.is_connected()
-            && observed.peer_role == DrbdRole::Primary;
-        let quick_majority = self.count_reachable_witnesses(node) * 2
-            > self.current_witnesses().count()
-            && self.is_network_settled()
-            && may_vote;
         [
             (master.serving && !elected, 5_000, "says that it serves, and is not elected"),
             (
@@ -252,7 +215,7 @@ impl Simulation {
                 master.healthy
                     && observed.role == DrbdRole::Secondary
                     && self.lacks_votes(node)
-                    && is_list_known_outdated,
+                    && self.knows_witness_list_is_outdated(node),
                 10_000,
                 "is healthy with an outdated list of witnesses",
             ),
@@ -303,7 +266,7 @@ impl Simulation {
                 is_current
                     && serves
                     && alone
-                    && is_contested
+                    && self.is_quorum_contested(node)
                     && self.is_network_settled()
                     && !persistent.votes_forced,
                 45_000,
@@ -361,6 +324,79 @@ impl Simulation {
                 "stays elected beside a peer that does not step down",
             ),
         ]
+    }
+
+    /// Returns whether a master is a standby with all data and no reason to be unhealthy.
+    fn is_eligible_standby(&self, node: usize, observed: &NodeObservation) -> bool {
+        let master = &self.nodes[node];
+        let persistent = &master.core.persistent;
+        let runtime = &master.core.runtime;
+        let failed = !master.decisions.is_fault_peer_related
+            && runtime.fault.is_some_and(|(_, reason)| {
+                matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary)
+            });
+
+        observed.role == DrbdRole::Secondary
+            && observed.is_in_sync()
+            && observed.peer_role == DrbdRole::Primary
+            && !persistent.stay_down
+            && !master.has_unreadable_state()
+            && !self.knows_witness_list_is_outdated(node)
+            && !failed
+    }
+
+    fn knows_witness_list_is_outdated(&self, node: usize) -> bool {
+        let master = &self.nodes[node];
+        master.knowledge.known_witness_epoch > master.agent_witness_set.epoch
+    }
+
+    /// Returns whether a master's disk is ahead of every checkpoint that others know. Always false
+    /// while a node runs an older release.
+    fn has_unreported_changes(&self, node: usize) -> bool {
+        let master = &self.nodes[node];
+        let has_legacy_node =
+            self.has_legacy_master() || self.witnesses.iter().any(|witness| witness.is_legacy);
+
+        !has_legacy_node
+            && master.drbd_up
+            && master.disk == DrbdDiskState::UpToDate
+            && master.history.unreported_offset.is_some()
+    }
+
+    /// Returns whether a master reaches a witness that votes for its peer, and no majority for
+    /// itself.
+    fn is_quorum_contested(&self, node: usize) -> bool {
+        let is_reachable = |number: &usize| self.is_witness_reachable(node, *number);
+        let holders = || {
+            members_of(self.witness_set.current)
+                .filter(is_reachable)
+                .filter_map(|number| self.witnesses[number].vote())
+        };
+
+        let own_votes = holders().filter(|(holder, _)| *holder == node).count();
+        holders().any(|(holder, _)| holder != node)
+            && own_votes * 2 <= self.current_witnesses().count()
+    }
+
+    /// Counts the votes that a master can release. If its settings come from a snapshot, it cannot
+    /// release those at witnesses that they do not name.
+    fn count_releasable_votes(&self, node: usize) -> usize {
+        if self.rollback_counts[node] == 0 {
+            self.count_votes_for(node)
+        } else {
+            self.count_votes_in(self.nodes[node].agent_witness_set.members(), node)
+        }
+    }
+
+    /// Returns whether a master whose settings come from a snapshot has every vote that it can
+    /// claim. An older release serves with such settings, because it does not detect the rollback.
+    fn has_all_known_votes(&self, node: usize) -> bool {
+        let master = &self.nodes[node];
+        let known_witnesses = master.agent_witness_set.members() & self.witness_set.current;
+
+        self.is_legacy_master[node]
+            && master.knowledge.has_unrepaired_rollback
+            && self.count_releasable_votes(node) == members_of(known_witnesses).count()
     }
 
     /// Returns how many of the current witnesses vote for this master.

@@ -65,11 +65,29 @@ impl Simulation {
     /// Runs DRBD's handshake between the masters. Either it refuses the connection and leaves one
     /// or both `StandAlone`, or it connects them and starts any resync that they need.
     pub fn connect_drbd(&mut self, node: usize) {
-        let peer = 1 - node;
+        let decision = self.decide_resync();
+        let refused = self.handshake_refusals(decision);
+        if refused.contains(&true) {
+            return self.refuse_connection(decision, refused);
+        }
+
         let primary = |n: usize| self.nodes[n].role == DrbdRole::Primary;
         let is_diskless = |n: usize| self.nodes[n].disk == DrbdDiskState::Diskless;
+        if let Some(primary) = (0..2).find(|&n| {
+            primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)
+        }) {
+            self.record_limitation(Limitation::PrimaryBesideDisklessHolder, primary);
+        }
+
+        self.establish_connection(node, decision);
+    }
+
+    /// Returns the resync that the masters' disk states and generations call for.
+    fn decide_resync(&self) -> ResyncDecision {
+        let is_diskless = |n: usize| self.nodes[n].disk == DrbdDiskState::Diskless;
         let is_consistent = |n: usize| self.nodes[n].disk > DrbdDiskState::Inconsistent;
-        let decision = match self.compare_generations() {
+
+        match self.compare_generations() {
             _ if is_diskless(0) || is_diskless(1) => ResyncDecision::NoResync,
             // "Becoming sync source due to disk states."
             by_generation if is_consistent(0) != is_consistent(1) => ResyncDecision::ResyncFrom(
@@ -80,7 +98,13 @@ impl Simulation {
                 ),
             ),
             by_generation => by_generation,
-        };
+        }
+    }
+
+    /// Returns for each master whether it refuses the connection.
+    fn handshake_refusals(&self, decision: ResyncDecision) -> [bool; 2] {
+        let primary = |n: usize| self.nodes[n].role == DrbdRole::Primary;
+        let is_diskless = |n: usize| self.nodes[n].disk == DrbdDiskState::Diskless;
 
         // A diskless Primary accepts only the data generation that it had.
         let foreign = |n: usize| {
@@ -89,7 +113,8 @@ impl Simulation {
                 && self.nodes[n].backing_disk.current_uuid
                     != self.nodes[1 - n].backing_disk.current_uuid
         };
-        let refused = match decision {
+
+        match decision {
             _ if foreign(0) || foreign(1) => [foreign(0), foreign(1)],
             _ if primary(0) && primary(1) => [true, true],
             // With DRBD 9, the other side keeps waiting for a connection.
@@ -108,32 +133,32 @@ impl Simulation {
                 [source == 1, source == 0]
             }
             _ => [false, false],
+        }
+    }
+
+    /// Leaves each master that has refused the connection `StandAlone`.
+    fn refuse_connection(&mut self, decision: ResyncDecision, refused: [bool; 2]) {
+        let reason = if decision == ResyncDecision::SplitBrain {
+            "split brain"
+        } else {
+            "a Primary would lose its data, or both are Primary"
         };
+        log_timeline!(self, "DRBD", "refuses the connection: {reason}");
 
-        if refused != [false, false] {
-            let reason = if decision == ResyncDecision::SplitBrain {
-                "split brain"
-            } else {
-                "a Primary would lose its data, or both are Primary"
-            };
-            log_timeline!(self, "DRBD", "refuses the connection: {reason}");
-            for (node, refused) in self.nodes.iter_mut().zip(refused) {
-                if refused {
-                    node.link = DrbdLinkState::StandAlone;
-                    node.standalone_cause = Some(StandAloneCause::Refused);
-                }
+        for (node, refused) in self.nodes.iter_mut().zip(refused) {
+            if refused {
+                node.link = DrbdLinkState::StandAlone;
+                node.standalone_cause = Some(StandAloneCause::Refused);
             }
-            return;
         }
+    }
 
-        if let Some(primary) = (0..2).find(|&n| {
-            primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)
-        }) {
-            self.record_limitation(Limitation::PrimaryBesideDisklessHolder, primary);
-        }
-
+    /// Connects the masters, starts their resync, and repeats the writes that were waiting.
+    fn establish_connection(&mut self, node: usize, decision: ResyncDecision) {
+        let peer = 1 - node;
         let held_back_records = [0, 1]
             .map(|n| self.held_back_record(n).filter(|_| decision == ResyncDecision::NoResync));
+
         self.serial += 1;
         let session = self.serial;
         for n in [node, peer] {
@@ -169,6 +194,7 @@ impl Simulation {
                 ", and one copies what it lacks"
             }
         );
+
         for n in [node, peer] {
             // A pending write is sent again.
             if let Some(record) = self.nodes[n]

@@ -47,8 +47,8 @@ impl SimulatedWitness {
     }
     /// Cuts the power, which aborts a write in progress.
     pub fn cut_power(&mut self) {
-        self.power_cuts = self.power_cuts + 1;
-        self.boot_count = self.boot_count + 1;
+        self.power_cuts += 1;
+        self.boot_count += 1;
         self.pending_write = None;
     }
     pub fn restore_power(&mut self) {
