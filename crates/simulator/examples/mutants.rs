@@ -13,7 +13,39 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
+use proc_macro2::Span;
 use simulator::random::SeededRng;
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+use syn::{BinOp, Expr, ReturnType, Stmt, Type};
+
+/// The manifest of the copy, without the table `[workspace.package]`.
+const WORKSPACE_MANIFEST: &str = r#"
+[workspace]
+members = ["failover-core", "simulator"]
+resolver = "3"
+
+[workspace.dependencies]
+failover-core = { path = "failover-core" }
+
+[workspace.lints.rust]
+warnings = "allow"
+
+[profile.release]
+debug-assertions = true
+"#;
+
+/// The addition to the core that holds the number of the active mutation.
+const MUTANT_STATE: &str = r"
+pub static MUTANT: core::sync::atomic::AtomicUsize = core::sync::atomic::AtomicUsize::new(0);
+pub(crate) fn mutant() -> usize { MUTANT.load(core::sync::atomic::Ordering::Relaxed) }
+";
+
+/// The addition to the simulator's `main` that activates a mutation.
+const MUTANT_SELECTION: &str = r#"
+let mutant = std::env::var("MUTANT").ok().and_then(|number| number.parse().ok());
+failover_core::MUTANT.store(mutant.unwrap_or(0), Ordering::Relaxed);
+"#;
 
 /// One condition of the core, and the expression that replaces it.
 struct ConditionMutation {
@@ -51,9 +83,11 @@ fn main() -> ExitCode {
 fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Result<u64> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize()?;
     let copy_dir = root.join("target/mutants");
-    let mut mutants = create_mutated_workspace(&root, &copy_dir)?;
+    let mutants = create_mutated_workspace(&root, &copy_dir)?;
+
     let built = Command::new("cargo")
         .args(["build", "-q", "--release", "-p", "simulator", "--example", "simulate"])
+        .args(["--target-dir", "target"])
         .current_dir(&copy_dir)
         .status()?;
     if !built.success() {
@@ -94,12 +128,11 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
             .to_owned();
         let was_noticed = output.status.code() != Some(0);
         noticed += u64::from(was_noticed);
-        let ConditionMutation { location: copy_dir, original: was, replacement: becomes } =
-            &mut mutants[number];
-        println!(
-            "{}\n    {copy_dir}  {was}\n    becomes  {becomes}",
-            if was_noticed { format!("noticed: {first_error}") } else { "NOT NOTICED".to_owned() }
-        );
+
+        let ConditionMutation { location, original, replacement } = &mutants[number];
+        let verdict =
+            if was_noticed { format!("noticed: {first_error}") } else { "NOT NOTICED".to_owned() };
+        println!("{verdict}\n    {location}  {original}\n    becomes  {replacement}");
     }
     Ok(noticed)
 }
@@ -108,122 +141,185 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
 /// that the selected mutation can replace it at run time. Returns all mutations.
 fn create_mutated_workspace(root: &Path, copy_dir: &Path) -> io::Result<Vec<ConditionMutation>> {
     for package in ["failover-core", "simulator"] {
-        copy_directory(&root.join("crates").join(package), &copy_dir.join(package))?;
+        replace_directory(&root.join("crates").join(package), &copy_dir.join(package))?;
     }
-    let manifest = "[workspace]\n\
-                    members = [\"failover-core\", \"simulator\"]\n\
-                    resolver = \"3\"\n\
-                    [workspace.lints.rust]\n\
-                    warnings = \"allow\"\n\
-                    [profile.release]\n\
-                    debug-assertions = true\n";
-    // The copied crates inherit their version and edition from the workspace.
-    let original = fs::read_to_string(root.join("Cargo.toml"))?;
-    let shared_keys = original.split("\n\n").find(|table| table.starts_with("[workspace.package]"));
-    let shared_keys = shared_keys
-        .ok_or_else(|| io::Error::other("Cargo.toml has no [workspace.package] table"))?;
-    fs::write(copy_dir.join("Cargo.toml"), format!("{manifest}{shared_keys}\n"))?;
+    write_manifests(root, copy_dir)?;
 
+    let source_dir = copy_dir.join("failover-core/src");
     let mut mutants = Vec::new();
-    let mut files: Vec<PathBuf> = fs::read_dir(copy_dir.join("failover-core/src"))?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<io::Result<_>>()?;
-    files.sort();
-    for file in files {
-        let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let mut text = String::new();
-        // The unit tests at the end of a file are no part of the core.
-        for (number, line) in fs::read_to_string(&file)?
-            .lines()
-            .take_while(|line| *line != "#[cfg(test)]")
-            .enumerate()
-        {
-            text.push_str(&instrument_line(line, &format!("{name}:{}", number + 1), &mut mutants));
-            text.push('\n');
-        }
-
+    for file in list_files(&source_dir)? {
+        let name = file.strip_prefix(&source_dir).map_err(io::Error::other)?.to_string_lossy();
+        let mut text = instrument_source(&fs::read_to_string(&file)?, &name, &mut mutants)?;
         if name == "lib.rs" {
-            text.push_str(
-                "pub static MUTANT: core::sync::atomic::AtomicUsize = \
-                 core::sync::atomic::AtomicUsize::new(0);\n",
-            );
-            text.push_str(
-                "pub(crate) fn mutant() -> usize { \
-                 MUTANT.load(core::sync::atomic::Ordering::Relaxed) }\n",
-            );
+            text.push_str(MUTANT_STATE);
         }
         fs::write(&file, text)?;
     }
+
     let example = copy_dir.join("simulator/examples/simulate.rs");
-    let selector = "std::env::var(\"MUTANT\").ok().and_then(|number| \
-                    number.parse().ok()).unwrap_or(0)";
-    let main_header = "fn main() -> ExitCode {\n";
-    let text = fs::read_to_string(&example)?.replace(
-        main_header,
-        &format!("{main_header}failover_core::MUTANT.store({selector}, Ordering::Relaxed);\n"),
-    );
-    fs::write(example, text)?;
+    let main_header = "fn main() -> ExitCode {";
+    let text = fs::read_to_string(&example)?;
+    fs::write(example, text.replace(main_header, &format!("{main_header}{MUTANT_SELECTION}")))?;
     Ok(mutants)
 }
 
-/// Returns `line` with its condition replaced by a `match` on the selected mutation, and appends
-/// the new mutations to `mutants`. A line without a condition is returned unchanged.
-fn instrument_line(line: &str, location: &str, mutants: &mut Vec<ConditionMutation>) -> String {
-    let Some((from, to)) = find_condition(line) else { return line.to_owned() };
-    let original = &line[from..to];
+/// Makes the copied crates a workspace that needs no other crate.
+fn write_manifests(root: &Path, copy_dir: &Path) -> io::Result<()> {
+    // The copied crates inherit their version and edition from the workspace.
+    let original = fs::read_to_string(root.join("Cargo.toml"))?;
+    let shared_keys = find_table(&original, "[workspace.package]")?;
+    fs::write(copy_dir.join("Cargo.toml"), format!("{WORKSPACE_MANIFEST}\n{shared_keys}\n"))?;
+
+    // Only this program needs the simulator's development dependencies.
+    let path = copy_dir.join("simulator/Cargo.toml");
+    let manifest = fs::read_to_string(&path)?;
+    fs::write(path, manifest.replace(find_table(&manifest, "[dev-dependencies]")?, ""))
+}
+
+/// Returns a table of a manifest, from its header to the next blank line.
+fn find_table<'a>(manifest: &'a str, header: &str) -> io::Result<&'a str> {
+    let table = manifest.split("\n\n").find(|table| table.starts_with(header));
+    table.ok_or_else(|| io::Error::other(format!("Cargo.toml has no {header} table")))
+}
+
+/// Returns the source of the file `name` with all conditions instrumented, and appends their
+/// mutations to `mutants`.
+fn instrument_source(
+    source: &str,
+    name: &str,
+    mutants: &mut Vec<ConditionMutation>,
+) -> io::Result<String> {
+    // The unit tests at the end of a file are no part of the core.
+    let source = source.split_once("\n#[cfg(test)]\n").map_or(source, |(code, _)| code);
+    let syntax =
+        syn::parse_file(source).map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+
+    let mut finder = ConditionFinder::default();
+    finder.visit_file(&syntax);
+
+    let mut text = String::new();
+    let mut copied_to = 0;
+    for span in finder.conditions {
+        let range = span.byte_range();
+        text.push_str(&source[copied_to..range.start]);
+        copied_to = range.end;
+
+        let location = format!("{name}:{}", span.start().line);
+        text.push_str(&instrument_condition(&join_lines(&source[range]), &location, mutants));
+    }
+    Ok(text + &source[copied_to..])
+}
+
+/// Returns an expression on one line, without its comments.
+fn join_lines(expression: &str) -> String {
+    let lines = expression.lines().filter_map(|line| line.split("//").next());
+    lines.map(str::trim).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns a `match` on the selected mutation that replaces the condition `original`, and appends
+/// the new mutations to `mutants`.
+fn instrument_condition(
+    original: &str,
+    location: &str,
+    mutants: &mut Vec<ConditionMutation>,
+) -> String {
     let mut match_arms = String::new();
     for replacement in mutate_condition(original) {
+        let _ = write!(match_arms, "{} => ({replacement}), ", mutants.len() + 1);
         mutants.push(ConditionMutation {
             location: location.to_owned(),
             original: original.to_owned(),
-            replacement: replacement.clone(),
+            replacement,
         });
-        let _ = write!(match_arms, "{} => ({replacement}), ", mutants.len());
     }
 
-    format!(
-        "{}(match crate::mutant() {{ {match_arms}_ => ({original}) }}){}",
-        &line[..from],
-        &line[to..]
-    )
+    format!("(match crate::mutant() {{ {match_arms}_ => ({original}) }})")
 }
 
-/// Returns the byte range of the condition in a line of source: after `if`, or the value of a `let`
-/// with a comparison. Returns `None` for a condition that continues on the next line or binds a
-/// name.
-fn find_condition(line: &str) -> Option<(usize, usize)> {
-    let code = line.trim_start();
-    if code.starts_with("//")
-        || code.starts_with('#')
-        || line.contains("if let ")
-        || line.contains("let Some")
-        || line.contains(" else ")
-    {
-        return None;
+/// Finds the conditions of `if` and of match guards, the results of predicate methods, and all
+/// other comparisons and logical expressions.
+#[derive(Default)]
+struct ConditionFinder {
+    /// In the order of the source. None contains another.
+    conditions: Vec<Span>,
+}
+
+impl ConditionFinder {
+    /// Records a Boolean expression, or its parts if it branches or binds a name.
+    fn add_condition(&mut self, condition: &Expr) {
+        match condition {
+            Expr::Binary(chain) if binds_name(condition) => {
+                self.add_condition(&chain.left);
+                self.add_condition(&chain.right);
+            }
+            Expr::Let(_) | Expr::If(_) | Expr::Match(_) | Expr::Lit(_) => {
+                self.visit_expr(condition)
+            }
+            _ => self.conditions.push(condition.span()),
+        }
+    }
+}
+
+impl Visit<'_> for ConditionFinder {
+    fn visit_expr(&mut self, expression: &Expr) {
+        if is_boolean(expression) {
+            self.add_condition(expression);
+        } else {
+            visit::visit_expr(self, expression);
+        }
     }
 
-    let if_self_contained = |from: usize, to: usize| {
-        let text = line.get(from..to)?;
-        let opened = text.chars().filter(|character| *character == '(').count();
-        let closed = text.chars().filter(|character| *character == ')').count();
-        let closure = text.replace(" || ", "").contains(['{', '}', '|']);
-        (opened == closed && !closure).then_some((from, to))
-    };
-    if let Some(at) = line
-        .find(" if ")
-        .map(|at| at + 4)
-        .or_else(|| code.starts_with("if ").then_some(line.len() - code.len() + 3))
-    {
-        let end = |token: &str| line.get(at..)?.rfind(token).map(|to| at + to);
-        return if_self_contained(at, end(" =>").or_else(|| end(" {"))?);
+    fn visit_expr_if(&mut self, branch: &syn::ExprIf) {
+        self.add_condition(&branch.cond);
+        self.visit_block(&branch.then_branch);
+        if let Some((_, otherwise)) = &branch.else_branch {
+            self.visit_expr(otherwise);
+        }
     }
 
-    let compares =
-        [" && ", " || ", " == ", " != ", " >= ", " < "].iter().any(|token| line.contains(token));
-    if code.starts_with("let ") && compares && line.ends_with(';') {
-        return if_self_contained(line.find(" = ")? + 3, line.len() - 1);
+    fn visit_arm(&mut self, arm: &syn::Arm) {
+        if let Some((_, guard)) = &arm.guard {
+            self.add_condition(guard);
+        }
+        self.visit_expr(&arm.body);
     }
-    None
+
+    fn visit_impl_item_fn(&mut self, method: &syn::ImplItemFn) {
+        match method.block.stmts.as_slice() {
+            [statements @ .., Stmt::Expr(result, None)] if returns_bool(&method.sig) => {
+                statements.iter().for_each(|statement| self.visit_stmt(statement));
+                self.add_condition(result);
+            }
+            _ => self.visit_block(&method.block),
+        }
+    }
+}
+
+/// Returns whether the syntax alone shows that an expression is Boolean.
+fn is_boolean(expression: &Expr) -> bool {
+    use BinOp::{And, Eq, Ge, Gt, Le, Lt, Ne, Or};
+
+    match expression {
+        Expr::Binary(binary) => {
+            matches!(binary.op, And(_) | Or(_) | Eq(_) | Ne(_) | Lt(_) | Le(_) | Gt(_) | Ge(_))
+        }
+        Expr::Macro(call) => call.mac.path.is_ident("matches"),
+        _ => false,
+    }
+}
+
+/// Returns whether a condition is a `let`, or a chain with one.
+fn binds_name(condition: &Expr) -> bool {
+    match condition {
+        Expr::Let(_) => true,
+        Expr::Binary(chain) => binds_name(&chain.left) || binds_name(&chain.right),
+        _ => false,
+    }
+}
+
+fn returns_bool(signature: &syn::Signature) -> bool {
+    let ReturnType::Type(_, returned) = &signature.output else { return false };
+    matches!(&**returned, Type::Path(name) if name.path.is_ident("bool"))
 }
 
 /// Returns the mutations of a condition: negated, always true, always false, and with one operator
@@ -245,15 +341,36 @@ fn mutate_condition(condition: &str) -> Vec<String> {
     mutations
 }
 
-/// Copies a directory recursively.
-fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+/// Returns the files in a directory and its subdirectories, sorted by path.
+fn list_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(list_files(&path)?);
+        } else {
+            files.push(path);
+        }
+    }
+
+    files.sort();
+    Ok(files)
+}
+
+/// Replaces the directory `to` with a recursive copy of `from`.
+fn replace_directory(from: &Path, to: &Path) -> io::Result<()> {
+    // A file from an earlier run would add mutations that are never compiled.
+    if to.exists() {
+        fs::remove_dir_all(to)?;
+    }
     fs::create_dir_all(to)?;
+
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let path = entry.path();
         let target = to.join(entry.file_name());
         if path.is_dir() {
-            copy_directory(&path, &target)?;
+            replace_directory(&path, &target)?;
         } else {
             fs::copy(&path, &target)?;
         }
