@@ -215,6 +215,11 @@ impl HostAction {
         self.file().is_some_and(|file| file.path == path)
     }
 
+    /// Returns whether the action writes a file and sets `marker` before it does.
+    pub fn sets_marker(&self, marker: &str) -> bool {
+        self.file().is_some_and(|file| file.markers.iter().any(|name| name == marker))
+    }
+
     /// Sets the timeout of the command.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         self.modify_command(|run| run.timeout = timeout)

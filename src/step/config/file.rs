@@ -3,6 +3,7 @@
 
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
+use crate::inventory::layout::SIGNATURE;
 use crate::inventory::secret::Secret;
 use crate::step::{ActionKind, HostAction, StepRefusal, StepView};
 
@@ -65,10 +66,33 @@ impl ManagedFile {
         self.markers.push(marker.into());
         self
     }
+
+    /// Returns whether the write changes nothing but `#` comment lines in a configuration file
+    /// that mfsctl wrote.
+    ///
+    /// Every line of a script counts, because its comments name the version of the program that it
+    /// runs. So does every line of a file with a multi-line secret, in which `#` may be data.
+    fn changes_only_comments(&self) -> bool {
+        let Some(previous) = &self.previous_content else { return false };
+        let is_script = self.content.starts_with("#!");
+        let has_multiline_secret = self.secrets.iter().any(|secret| secret.expose().contains('\n'));
+        if is_script || has_multiline_secret || !previous.contains(SIGNATURE) {
+            return false;
+        }
+
+        lines_without_comments(previous).eq(lines_without_comments(&self.content))
+    }
+}
+
+/// Returns the lines of a configuration file that are not `#` comments.
+pub fn lines_without_comments(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#'))
 }
 
 /// Returns the action that writes `file`, or `None` if the node already has it with the same
 /// content, mode and owner.
+///
+/// A change of comments alone sets no marker that reloads or restarts a service.
 ///
 /// # Errors
 /// Refuses if the path was not surveyed, is not a regular file, is on a read-only file system or is
@@ -81,14 +105,12 @@ pub fn ensure_file(
         found: format!("{} was not part of the survey", file.path),
         fix: "this is a bug in mfsctl: please report it".to_owned(),
     })?;
+    let has_same_attributes = matches!(fact, FileFact::Regular { meta, .. }
+        if meta.mode == file.mode && meta.owner == file.owner && meta.group == file.group);
     let existing_content = match fact {
         FileFact::Missing => None,
-        FileFact::Regular { content, meta } => {
-            if *content == file.content
-                && meta.mode == file.mode
-                && meta.owner == file.owner
-                && meta.group == file.group
-            {
+        FileFact::Regular { content, .. } => {
+            if *content == file.content && has_same_attributes {
                 return Ok(None);
             }
             Some(content)
@@ -138,6 +160,12 @@ pub fn ensure_file(
     // If an earlier action of this plan writes the file, the diff starts from that content instead
     // of the surveyed one.
     file.previous_content = file.previous_content.or_else(|| existing_content.cloned());
+
+    if has_same_attributes && file.changes_only_comments() {
+        // systemd reports any rewritten unit file as stale, and rereading it interrupts nothing.
+        file.markers.retain(|marker| marker.ends_with(":daemon-reload"));
+    }
+
     Ok(Some(HostAction {
         title,
         kind: ActionKind::Write(file),
@@ -194,8 +222,52 @@ fn not_a_file_refusal(path: &str, kind: &str) -> StepRefusal {
 mod tests {
     use super::*;
     use crate::fact::mount::MountEntry;
-    use crate::inventory::layout::high_availability::HA_SCRIPT;
+    use crate::inventory::layout::high_availability::{HA_CONF, HA_SCRIPT};
     use crate::step::testing::StepFixture;
+
+    const OLD_CONFIG: &str = "# Written by mfsctl.\n  # Old.\nA=1\n";
+    const NEW_CONFIG: &str = "# Written by mfsctl.\nA=1\n# New.\n";
+    const MARKERS: [&str; 2] = ["unit:daemon-reload", "unit:restart"];
+
+    /// Returns which of [`MARKERS`] are set when `file` replaces `previous`.
+    fn markers_of_write(previous: &str, file: ManagedFile) -> Vec<String> {
+        let mut world = StepFixture::new();
+        world.set_file("node1", &file.path, previous, 0o644);
+        let file = MARKERS.into_iter().fold(file, ManagedFile::with_marker);
+        let write = ensure_file(&world.view("node1"), file).unwrap().expect("a write");
+        write.file().unwrap().markers.clone()
+    }
+
+    #[test]
+    fn changed_comments_are_written_without_a_restart() {
+        let file = ManagedFile::new(HA_CONF, NEW_CONFIG);
+        assert_eq!(markers_of_write(OLD_CONFIG, file), ["unit:daemon-reload"]);
+    }
+
+    #[test]
+    fn changed_settings_and_attributes_keep_all_markers() {
+        let file = || ManagedFile::new(HA_CONF, NEW_CONFIG);
+        for setting in ["A=2", "#A=1", "A=1#2", "A=1\r"] {
+            assert_eq!(markers_of_write(&OLD_CONFIG.replace("A=1", setting), file()), MARKERS);
+        }
+        assert_eq!(markers_of_write("# By hand.\nA=1\n", file()), MARKERS);
+        assert_eq!(markers_of_write(OLD_CONFIG, file().with_mode(0o600)), MARKERS);
+        assert_eq!(markers_of_write(OLD_CONFIG, file().with_owner("root", "mfs")), MARKERS);
+    }
+
+    #[test]
+    fn new_program_version_in_a_script_keeps_all_markers() {
+        let script = |version| format!("#!/bin/sh\n# Written by mfsctl.\n# Program: {version}\n");
+        assert_eq!(markers_of_write(&script(1), ManagedFile::new(HA_SCRIPT, script(2))), MARKERS);
+    }
+
+    #[test]
+    fn line_of_a_secret_is_no_comment() {
+        let config = |secret| format!("# Written by mfsctl.\nA='{secret}'\n");
+        let secret = Secret::new("a\n#new\nb".to_owned());
+        let file = ManagedFile::new(HA_CONF, config(secret.expose())).with_secret(&secret);
+        assert_eq!(markers_of_write(&config("a\n#old\nb"), file), MARKERS);
+    }
 
     #[test]
     fn bind_mounted_file_is_refused_at_planning_time() {

@@ -169,6 +169,56 @@ fn ensure_vip_command(view: &StepView) -> Result<Option<HostAction>, StepRefusal
 /// Plans the step `ha-files`, which installs the node program and the HA agent's scripts, settings
 /// and systemd units on a master.
 fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let files = render_ha_files(view)?;
+
+    // The program is installed first, because the script calls it.
+    let mut actions: Vec<HostAction> =
+        node_program::ensure_node_program(view)?.into_iter().collect();
+    actions.extend(ensure_vip_command(view)?);
+    actions.extend(file::ensure_files(view, files)?);
+    annotate_downgrades(&mut actions);
+
+    // A dry run cannot show that the settings will be written a second time, so the title mentions
+    // it.
+    for action in &mut actions {
+        if action.file().is_some_and(|file| {
+            file.path == ha_layout::HA_CONF && settings::lists_old_witnesses(&file.content)
+        }) {
+            action
+                .title
+                .push_str(", with the old witnesses too, until both masters use the new ones");
+        }
+    }
+
+    // A release of mfs-ha that did not record its addresses may have added the old virtual IP.
+    // Without a record, the new release would never remove it.
+    if let Some(old) = settings::old_vip_in_settings(view) {
+        actions.insert(0, record_old_vip_action(&old));
+    }
+
+    let instance = ha_layout::drbd_instance_unit(view.cluster);
+    let units = &view.facts.units;
+    let unit_names = [
+        ha_layout::HA_UNIT,
+        ha_layout::HA_AGENT_UNIT,
+        ha_layout::KEEPALIVED_UNIT,
+        ha_layout::MASTER_UNIT,
+        ha_layout::DRBD_UNIT,
+        &instance,
+    ];
+
+    // `ha-units` comes next, and enabling a unit makes systemd reload all unit files.
+    let will_reload_anyway = unit_names[..2].iter().any(|unit| !units.get(unit).is_enabled());
+    actions.extend(
+        daemon::daemon_reload_if_needed(view, &unit_names, &actions)
+            .filter(|_| !will_reload_anyway),
+    );
+    actions.extend(config_trial::test_group_commit(view));
+    Ok(StepOutcome::from_actions(actions, settings::describe_up_to_date_settings(view)))
+}
+
+/// Renders the HA agent's scripts, settings, units and drop-ins.
+fn render_ha_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     let cluster = view.cluster;
     let resource = &view.cluster.drbd.resource;
     let leaves_processes = !view.facts.has_capability(&capability::STOPS_CHILD_PROCESSES);
@@ -179,7 +229,8 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let drop_in =
         json!({ "resource": resource, "leaves_processes": leaves_processes, "nice": nice });
     let master = json!({ "mount_point": cluster.mount_point });
-    let files = vec![
+
+    Ok(vec![
         ManagedFile::new(ha_layout::HA_SCRIPT, HA_WRAPPER_SCRIPT)
             .with_mode(0o755)
             .with_marker(ha_layout::HA_RESTART_MARKER),
@@ -206,63 +257,22 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
             ha_layout::KEEPALIVED_DROP_IN,
             template::render_template("keepalived drop-in", KEEPALIVED_DROP_IN, drop_in)?,
         ),
+    ])
+}
+
+/// Returns the action that records `old` as an address of the HA agent, unless a record exists.
+fn record_old_vip_action(old: &str) -> HostAction {
+    let record = [
+        "sh",
+        "-c",
+        r#"[ -s "$1" ] || { mkdir -p "${1%/*}" && echo "$2" >"$1"; }"#,
+        "mfsctl",
+        ha_layout::HA_ADDRESSES,
+        old,
     ];
-
-    // The program is installed first, because the script calls it.
-    let mut actions: Vec<HostAction> =
-        node_program::ensure_node_program(view)?.into_iter().collect();
-    actions.extend(ensure_vip_command(view)?);
-    actions.extend(file::ensure_files(view, files)?);
-    annotate_downgrades(&mut actions);
-
-    // A dry run cannot show that the settings will be written a second time, so the title mentions
-    // it.
-    for action in &mut actions {
-        if action.file().is_some_and(|file| {
-            file.path == ha_layout::HA_CONF && settings::lists_old_witnesses(&file.content)
-        }) {
-            action
-                .title
-                .push_str(", with the old witnesses too, until both masters use the new ones");
-        }
-    }
-
-    // A release of mfs-ha that did not record its addresses may have added the old virtual IP.
-    // Without a record, the new release would never remove it.
-    if let Some(old) = settings::old_vip_in_settings(view) {
-        let record = [
-            "sh",
-            "-c",
-            r#"[ -s "$1" ] || { mkdir -p "${1%/*}" && echo "$2" >"$1"; }"#,
-            "mfsctl",
-            ha_layout::HA_ADDRESSES,
-            &old,
-        ];
-        let note = "it is removed at the end of this run, and its connections move to the new one \
-                    within about 15 s";
-        actions
-            .insert(0, HostAction::run(format!("record the old virtual IP {old}: {note}"), record));
-    }
-
-    let instance = ha_layout::drbd_instance_unit(cluster);
-    let units = &view.facts.units;
-    let unit_names = [
-        ha_layout::HA_UNIT,
-        ha_layout::HA_AGENT_UNIT,
-        ha_layout::KEEPALIVED_UNIT,
-        ha_layout::MASTER_UNIT,
-        ha_layout::DRBD_UNIT,
-        &instance,
-    ];
-
-    // `ha-units` comes next, and enabling a unit makes systemd reload all unit files.
-    let will_reload_anyway = unit_names[..2].iter().any(|unit| !units.get(unit).is_enabled());
-    actions.extend(
-        daemon::daemon_reload_if_needed(view, &unit_names, &actions)
-            .filter(|_| !will_reload_anyway),
-    );
-    actions.extend(config_trial::test_group_commit(view));
-    Ok(StepOutcome::from_actions(actions, settings::describe_up_to_date_settings(view)))
+    let note = "it is removed at the end of this run, and its connections move to the new one \
+                within about 15 s";
+    HostAction::run(format!("record the old virtual IP {old}: {note}"), record)
 }
 
 /// Adds a warning to the title of each action that replaces a script written by a newer mfsctl.
@@ -1641,6 +1651,25 @@ mod tests {
         assert!(
             !keepalived::are_keepalived_configs_incompatible(&slow, &quick),
             "VRRP 3 takes the interval of the one that serves"
+        );
+    }
+
+    #[test]
+    fn changed_comment_does_not_restart_the_witness() {
+        let mut world = StepFixture::new();
+        let plan = |view: &StepView| StepOutcome::from(witness::plan_witness(view));
+        world.plan_and_apply("node3", plan);
+        world.set_unit("node3", ha_layout::WITNESS_SOCKET, "active", "enabled");
+
+        let path = ha_layout::WITNESS_SOCKET_FILE;
+        let installed = world.view("node3").facts.files.content(path).unwrap().to_owned();
+        world.set_file("node3", path, &format!("{installed}# Old.\n"), 0o644);
+
+        let outcome = world.plan("node3", plan);
+        let titles = action_titles(&outcome);
+        assert_eq!(
+            titles[titles.len() - 2..],
+            [format!("change {path}").as_str(), "reload systemd's unit files"]
         );
     }
 }

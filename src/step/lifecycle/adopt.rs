@@ -261,7 +261,7 @@ fn plan_master_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     // Run it through a shell: since Enterprise Linux 8, SELinux does not let systemd execute
     // programs in /var/lib.
     let unit = format!(
-        "# Written by mfsctl for the adoption; it goes with its end.\n\
+        "# Written by mfsctl for the adoption, and removed at its end.\n\
          [Service]\n\
          ExecStartPre=\n\
          ExecStartPre=/bin/sh {MOVE_METADATA_SCRIPT_PATH} {from} {} {}\n\
@@ -598,7 +598,8 @@ mod tests {
         let moves = |action: &HostAction| {
             let order = "ExecStartPre=/bin/sh /var/lib/mfsctl/adopted/move /data/drbd \
                          /data/drbd/mfs /data/drbd\n";
-            matches!(&action.kind, ActionKind::Run(run) if String::from_utf8_lossy(&run.stdin).contains(order))
+            matches!(&action.kind, ActionKind::Run(run)
+                if String::from_utf8_lossy(&run.stdin).contains(order))
         };
         assert!(planned_actions(&outcome).iter().any(moves), "{standby}");
 

@@ -81,7 +81,10 @@ pub fn world_readable_secret_files(
     node: &Node,
     facts: &HostFacts,
 ) -> Vec<String> {
-    let readable = |path: &String| matches!(facts.files.get(path), Some(FileFact::Regular { meta, .. }) if meta.mode & 0o004 != 0);
+    let readable = |path: &String| match facts.files.get(path) {
+        Some(FileFact::Regular { meta, .. }) => meta.mode & 0o004 != 0,
+        _ => false,
+    };
     layout::secret_files(cluster, node).into_iter().filter(readable).collect()
 }
 

@@ -185,7 +185,10 @@ mod tests {
     #[test]
     fn code_rotation_never_locks_out_a_chunkserver() {
         let mut world = cluster_with_changed_code();
-        let waits = |world: &StepFixture, node: &str| matches!(plan_named_step(world, node, "chunkserver-auth"), StepOutcome::Unchanged(reason) if reason.contains("when both"));
+        let waits = |world: &StepFixture, node: &str| {
+            matches!(plan_named_step(world, node, "chunkserver-auth"),
+                StepOutcome::Unchanged(reason) if reason.contains("when both"))
+        };
         let open = apply_named_step(&mut world, "node1", "master-config");
         assert!(
             open.contains("without an AUTH_CODE until every chunkserver has the new one")

@@ -70,9 +70,8 @@ fn web_monitor_actions(
     let mut actions = file::ensure_files(view, vec![file])?;
     let mut pending = view.pending_markers.clone();
     pending.extend(force_restart.then(|| markers[1].clone()));
-    if !actions.is_empty() {
-        pending.extend(markers);
-    }
+    pending
+        .extend(actions.iter().filter_map(HostAction::file).flat_map(|file| file.markers.clone()));
 
     let programs = view.facts.moosefs.cgi_modes.iter().filter(|(_, mode)| *mode & 0o555 != 0o555);
     actions.extend(programs.map(|(program, _)| {
@@ -181,5 +180,24 @@ mod tests {
         let outcome = world.plan("node1", plan_web_monitor);
         assert_eq!(action_titles(&outcome)[1], "stop moosefs-cgiserv, which moosefs-gui replaces");
         assert_eq!(action_titles(&outcome)[2], "enable and start moosefs-gui");
+    }
+
+    #[test]
+    fn changed_comment_does_not_restart_the_web_monitor() {
+        let mut world = StepFixture::new();
+        world.plan_and_apply("node2", plan_web_monitor);
+        world.set_unit("node2", moosefs_layout::CGI_UNIT, "active", "enabled");
+        world.add_listener("node2", 9425);
+
+        let path = moosefs_layout::CGI_DROP_IN;
+        let installed = world.view("node2").facts.files.content(path).unwrap().to_owned();
+        world.set_file("node2", path, &format!("{installed}# Old.\n"), 0o644);
+
+        let outcome = world.plan("node2", plan_web_monitor);
+        let titles = action_titles(&outcome);
+        assert_eq!(
+            titles[titles.len() - 2..],
+            [format!("change {path}").as_str(), "reload systemd's unit files"]
+        );
     }
 }

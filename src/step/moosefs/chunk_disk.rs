@@ -27,30 +27,14 @@ const USER: &str = "mfs";
 const AZURE_TEMPORARY_DISK: &str = "/dev/disk/cloud/azure_resource";
 /// Fails if one of the directories holds chunks or cannot be searched. A directory that does not
 /// exist passes. Arguments: the node's name, then the directories.
-const CHECK_NO_CHUNKS: &str = r#"node=$1
-shift
-for dir; do
-    [ -e "$dir" ] || grep -qF " $dir " /proc/mounts || continue
-    chunk=$(timeout 20 find "$dir/" -mindepth 2 -maxdepth 2 -name 'chunk_*' -print -quit) && [ -z "$chunk" ] && continue
-    echo "put $dir back into the disks of $node in the inventory; \`mfsctl disk remove $node $dir\` moves its chunks elsewhere first" >&2
-    exit 1
-done"#;
+const CHECK_NO_CHUNKS: &str = include_str!("chunk_disk/check-no-chunks.sh").trim_ascii_end();
 
 /// Fails if the fstab `$2` lists an unmounted file system for the directory `$1` or one of its
 /// parents. After a boot without that file system the chunkserver would start again on the system
 /// disk, and the next mount would hide those chunks. It also fails if `$3`, the mount point on
 /// which the plan saw the directory, is no longer mounted.
-const CHECK_FILE_SYSTEM_MOUNTED: &str = r#"[ -z "$3" ] || grep -qF " $3 " /proc/mounts || { echo "$3 is no longer mounted" >&2; exit 1; }
-[ -e "$2" ] || exit 0
-while read -r source target _ options _ || [ -n "$source" ]; do
-    case $source,$options, in '#'* | *,noauto,*) continue ;; esac
-    case $target in /?*) ;; *) continue ;; esac
-    case $1/ in "${target%/}"/*) ;; *) continue ;; esac
-    # The kernel has no symbolic links in its paths.
-    { grep -qF " ${target%/} " /proc/mounts || mountpoint -q "$target"; } && continue
-    echo "$target is not mounted, though $2 names its file system: run \`mount $target\` there; or delete that line if it is outdated" >&2
-    exit 1
-done <"$2""#;
+const CHECK_FILE_SYSTEM_MOUNTED: &str =
+    include_str!("chunk_disk/check-mounted.sh").trim_ascii_end();
 
 /// Creates the directory `$1` and makes `mfs` its owner.
 ///

@@ -16,14 +16,7 @@ const WAIT_UNIT: &str = include_str!("../../../playbooks/files/mfs-wait-unit.sh"
 /// systemd reloads its unit files at most once: as part of `enable`, or if `$2` is `reload`.
 /// Updating SysV links would take two more reloads, so that is done only for a service that cannot
 /// be enabled otherwise.
-const START_SCRIPT: &str = r#"if systemctl is-enabled --quiet "$1"; then
-  [ "${2-}" != reload ] || systemctl daemon-reload || exit
-else
-  SYSTEMCTL_SKIP_SYSV=1 systemctl enable "$1" 2>/dev/null || systemctl enable "$1" || exit
-fi
-systemctl start "$1" && exit
-systemctl status --no-pager --full --lines=10 "$1" >&2
-exit 1"#;
+const START_SCRIPT: &str = include_str!("daemon/start.sh").trim_ascii_end();
 /// Disables and stops units. It avoids `disable --now`, with which systemd on CentOS 7.3 stops only
 /// units that were enabled.
 const DISABLE_AND_STOP_SCRIPT: &str = r#"systemctl disable "$@" && systemctl stop "$@""#;

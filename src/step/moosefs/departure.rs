@@ -100,8 +100,8 @@ impl DepartureRecord {
 
     /// Formats the record as the content of its file on the node.
     fn to_file_content(&self) -> String {
-        let head = "# Written by mfsctl: what leaves this cluster, or has left it. `mfsctl node \
-                    add` and `disk add` take it back.\n";
+        let head = "# Written by mfsctl: pending and finished removals. `mfsctl node \
+                    add` and `disk add` undo them.\n";
         let line = |(disk, stage): (&Option<String>, &DepartureStage)| {
             let keyword = if *stage == DepartureStage::Left { "left" } else { "leaving" };
             disk.as_ref().map_or_else(

@@ -314,9 +314,8 @@ mod tests {
             ..StepFixture::new()
         };
         later.plan_and_apply("node1", plan_exports);
-        assert!(
-            matches!(later.plan("node1", plan_exports), StepOutcome::Unchanged(reason) if reason.contains("old passwords stay valid"))
-        );
+        assert!(matches!(later.plan("node1", plan_exports), StepOutcome::Unchanged(reason)
+                if reason.contains("old passwords stay valid")));
 
         // The client's file is written, but the mount is in use and could not be remounted.
         mount(&mut world);

@@ -540,9 +540,8 @@ mod tests {
             quota: Some(1 << 30),
             ..world.cluster.tenants[0].clone()
         };
-        assert!(
-            matches!(world.plan("node6", plan_tenant_directories), StepOutcome::Refused(r) if r.found.contains("set quotas") && r.fix.contains("admin"))
-        );
+        assert!(matches!(world.plan("node6", plan_tenant_directories), StepOutcome::Refused(r)
+                if r.found.contains("set quotas") && r.fix.contains("admin")));
 
         world.cluster.exports[0].options.push("admin".into());
         let text = render_outcome(&world.plan("node6", plan_tenant_directories));

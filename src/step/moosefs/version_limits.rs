@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use moosefs::protocol::ReleaseVersion;
 
+use crate::fact::HostFacts;
 use crate::fact::capability::{self, Capability, ExternalProgram};
 use crate::inventory::daemon::MooseFsDaemon;
-use crate::inventory::model::{Cluster, DaemonSettings, NodeRole};
+use crate::inventory::model::{Cluster, DaemonSettings, Node, NodeRole};
 use crate::step::{ClusterState, facts_of};
 
 /// The settings that were added after 3.0.97, each with the first version that reads it.
@@ -81,93 +82,109 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
     let mut notes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for node in &cluster.nodes {
         let Some(Ok(facts)) = state.get(&node.name) else { continue };
-        let mut note = |text: String| notes.entry(text).or_default().push(&node.name);
-        let applies_to_node = |capability: &&'static Capability| match capability.program {
-            _ if **capability == capability::SYNCED_CHANGES
-                && facts.ha_agent.has_proven_flushes() =>
-            {
-                false
-            }
-            capability::ExternalProgram::Master => node.has_role(NodeRole::Master),
-            _ => node.disks.len() > 1,
-        };
+        let mut node_notes = missing_capability_notes(cluster, node, facts);
+        node_notes.extend(takeover_note(cluster, state, node, facts));
+        node_notes.extend(setting_notes(cluster, node, facts));
 
-        for lack in CAPABILITIES_WITHOUT_WORKAROUND
-            .iter()
-            .copied()
-            .filter(applies_to_node)
-            .filter_map(|capability| facts.missing_capability(capability))
-        {
-            let upgrade = capability::upgrade_command(cluster.moosefs.version);
-            note(format!("{lack}; without it {}. `{upgrade}` fixes this", lack.capability.without));
-        }
-
-        let peer = cluster.peer(node);
-        let peer_version =
-            facts_of(state, &peer.name).and_then(|facts| facts.version_of(ExternalProgram::Master));
-        let both = facts
-            .version_of(ExternalProgram::Master)
-            .zip(peer_version)
-            .filter(|_| node.has_role(NodeRole::Master));
-        if let Some((own_version, later)) = both
-            .filter(|(own_version, later)| !capability::can_take_over_from(*own_version, *later))
-        {
-            let fix = format!("`mfsctl upgrade masters --to {later}` fixes this");
-            note(format!(
-                "MooseFS {own_version} cannot take over from {later} on {}. {fix}",
-                peer.name
-            ));
-        }
-
-        let daemons = [
-            (
-                NodeRole::Master,
-                MooseFsDaemon::Master,
-                ExternalProgram::Master,
-                &cluster.moosefs.master,
-            ),
-            (
-                NodeRole::Metalogger,
-                MooseFsDaemon::Metalogger,
-                ExternalProgram::Metalogger,
-                &node.metalogger,
-            ),
-            (
-                NodeRole::Chunkserver,
-                MooseFsDaemon::Chunkserver,
-                ExternalProgram::Chunkserver,
-                &node.chunkserver,
-            ),
-        ];
-
-        for (_, daemon, program, settings) in
-            daemons.into_iter().filter(|(role, ..)| node.has_role(*role))
-        {
-            let Some(version) = facts.version_of(program) else { continue };
-            let disables =
-                cluster.exports.iter().any(|e| e.options.iter().any(|o| o.starts_with("disable=")));
-            if program == ExternalProgram::Master && disables && !supports_export_disable(version) {
-                note(format!(
-                    "mfsmaster {version} ignores disable= in exports: clients may do what it \
-                     forbids"
-                ));
-            }
-
-            if capability::chunkserver_never_tests_chunks(version)
-                && is_nonzero_duration(settings.get("HDD_MIN_TEST_INTERVAL"))
-            {
-                note(format!(
-                    "mfschunkserver {version} with HDD_MIN_TEST_INTERVAL never checks for corrupt \
-                     chunks: remove that setting"
-                ));
-            }
-
-            for ignored in describe_ignored_settings(version, settings) {
-                note(format!("{} {version} {ignored}", daemon.program()));
-            }
+        for text in node_notes {
+            notes.entry(text).or_default().push(&node.name);
         }
     }
     notes.into_iter().map(|(text, nodes)| format!("{}: {text}", nodes.join(", "))).collect()
+}
+
+/// Describes the capabilities that the node lacks and that have no workaround.
+fn missing_capability_notes(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<String> {
+    let mut notes = Vec::new();
+    let applies_to_node = |capability: &&'static Capability| match capability.program {
+        _ if **capability == capability::SYNCED_CHANGES && facts.ha_agent.has_proven_flushes() => {
+            false
+        }
+        capability::ExternalProgram::Master => node.has_role(NodeRole::Master),
+        _ => node.disks.len() > 1,
+    };
+
+    for lack in CAPABILITIES_WITHOUT_WORKAROUND
+        .iter()
+        .copied()
+        .filter(applies_to_node)
+        .filter_map(|capability| facts.missing_capability(capability))
+    {
+        let upgrade = capability::upgrade_command(cluster.moosefs.version);
+        notes.push(format!(
+            "{lack}; without it {}. `{upgrade}` fixes this",
+            lack.capability.without
+        ));
+    }
+    notes
+}
+
+/// Returns a note if the node is a master whose version cannot take over from its peer's.
+fn takeover_note(
+    cluster: &Cluster,
+    state: &ClusterState,
+    node: &Node,
+    facts: &HostFacts,
+) -> Option<String> {
+    let peer = cluster.peer(node);
+    let peer_version =
+        facts_of(state, &peer.name).and_then(|facts| facts.version_of(ExternalProgram::Master));
+    let both = facts
+        .version_of(ExternalProgram::Master)
+        .zip(peer_version)
+        .filter(|_| node.has_role(NodeRole::Master));
+    let (own_version, later) =
+        both.filter(|(own_version, later)| !capability::can_take_over_from(*own_version, *later))?;
+
+    let fix = format!("`mfsctl upgrade masters --to {later}` fixes this");
+    Some(format!("MooseFS {own_version} cannot take over from {later} on {}. {fix}", peer.name))
+}
+
+/// Describes the settings that the node's daemons ignore or mishandle in their installed versions.
+fn setting_notes(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<String> {
+    let mut notes = Vec::new();
+    let daemons = [
+        (NodeRole::Master, MooseFsDaemon::Master, ExternalProgram::Master, &cluster.moosefs.master),
+        (
+            NodeRole::Metalogger,
+            MooseFsDaemon::Metalogger,
+            ExternalProgram::Metalogger,
+            &node.metalogger,
+        ),
+        (
+            NodeRole::Chunkserver,
+            MooseFsDaemon::Chunkserver,
+            ExternalProgram::Chunkserver,
+            &node.chunkserver,
+        ),
+    ];
+
+    for (_, daemon, program, settings) in
+        daemons.into_iter().filter(|(role, ..)| node.has_role(*role))
+    {
+        let Some(version) = facts.version_of(program) else { continue };
+        let disables =
+            cluster.exports.iter().any(|e| e.options.iter().any(|o| o.starts_with("disable=")));
+        if program == ExternalProgram::Master && disables && !supports_export_disable(version) {
+            notes.push(format!(
+                "mfsmaster {version} ignores disable= in exports: clients may do what it forbids"
+            ));
+        }
+
+        if capability::chunkserver_never_tests_chunks(version)
+            && is_nonzero_duration(settings.get("HDD_MIN_TEST_INTERVAL"))
+        {
+            notes.push(format!(
+                "mfschunkserver {version} with HDD_MIN_TEST_INTERVAL never checks for corrupt \
+                 chunks: remove that setting"
+            ));
+        }
+
+        for ignored in describe_ignored_settings(version, settings) {
+            notes.push(format!("{} {version} {ignored}", daemon.program()));
+        }
+    }
+    notes
 }
 
 #[cfg(test)]

@@ -42,15 +42,8 @@ pub const RPM_INSTALL_SCRIPT: &str = concat!(
 /// Script that fails with the message `$3` if the release of package `$2` that tool `$1` offers is
 /// within one of the ranges given as pairs from `$4` on. It allows for yum 3 wrapping long lines,
 /// and for LINBIT's versions ending in the kernel's version.
-const CHECK_OFFERED_DRBD_SCRIPT: &str = r#"[ "$1" = yum ] && available=available || available=--available
-offered=$(LC_ALL=C "$1" -q list "$available" "$2" 2>/dev/null </dev/null | tr -s ' ' '\n' | grep -A 1 "^$2\." |
-  sed -n 's/^[0-9]*://; s/^\([0-9][0-9.]*\)[-_].*/\1/p' | sort -V | tail -n 1)
-refusal="$2 $offered $3"
-shift 3
-while [ -n "$offered" ] && [ $# -gt 0 ]; do
-  if printf '%s\n' "$1" "$offered" "$2" | sort -V -C; then echo "$refusal" >&2; exit 1; fi
-  shift 2
-done"#;
+const CHECK_OFFERED_DRBD_SCRIPT: &str =
+    include_str!("package/check-offered-drbd.sh").trim_ascii_end();
 /// Timeout for an installation. Slow nodes need minutes for a master's packages, and a mirror
 /// behind a slow link adds to that.
 pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -89,7 +82,8 @@ fn ensure_needrestart_exemptions(view: &StepView) -> Result<Option<HostAction>, 
     }
 
     let mut text =
-        "# Written by mfsctl: `mfsctl restart` restarts them one after the other.\n".to_owned();
+        "# Written by mfsctl: use `mfsctl restart`, which restarts one node at a time.\n"
+            .to_owned();
     for unit in units {
         text += &format!("$nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");
     }

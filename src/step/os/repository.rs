@@ -1,19 +1,19 @@
 //! Sets up package repositories: MooseFS's with its signing key, and ELRepo on masters that run
 //! Enterprise Linux. The entry point is [`repository_actions`].
 
+mod apt;
+mod keys;
+mod rpm;
+
 use std::cmp::Ordering;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use self::apt::apt_repository_actions;
+pub use self::apt::pending_apt_sources_list;
+use self::rpm::{official_repo_file_url, rpm_repository_actions};
 use crate::fact::release;
 use crate::fact::system::PackageFamily;
-use crate::inventory::layout::storage::{
-    APT_KEY, APT_LIST, ELREPO_KEY, ELREPO_REPO, YUM_BASE, YUM_KEY, YUM_OFFICIAL, YUM_REPO,
-    moosefs_mirror,
-};
-use crate::inventory::model::{MooseFsSource, NodeRole, PackageMirror, VersionLine};
-use crate::inventory::pgp;
-use crate::step::config::file::{self, ManagedFile};
+use crate::inventory::model::{MooseFsSource, NodeRole, VersionLine};
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 pub const STEPS: &[StepDefinition] = &[StepDefinition {
@@ -28,33 +28,7 @@ const DOWNLOAD_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/replace.sh"),
     include_str!("../../../playbooks/files/fetch.sh")
 );
-/// Script that refreshes apt's package lists. Its arguments are the only sources list to use, and
-/// options for apt.
-const APT_UPDATE_SCRIPT: &str = concat!(
-    include_str!("../../../playbooks/files/apt-lists.sh"),
-    "sources=$1\nshift\nfresh_lists \"$@\"\n"
-);
-/// Line that is appended to a `.repo` file that mfsctl downloaded. A file without it belongs to the
-/// administrator.
-const DOWNLOADED_COMMENT: &str = "# fetched by mfsctl";
-const KEY_PATTERN: &str = "BEGIN PGP PUBLIC KEY BLOCK";
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
-/// Marker that is pending while apt's package lists must be refreshed.
-const APT_UPDATE_MARKER: &str = "apt:update";
-const YUM_REFRESH_MARKER: &str = "yum:refresh";
-
-const OFFICIAL_APT_KEY: &str = "https://repository.moosefs.com/moosefs.key";
-const OFFICIAL_YUM_KEY: &str = "https://repository.moosefs.com/RPM-GPG-KEY-MooseFS";
-const OFFICIAL_ELREPO_KEY: &str = "https://www.elrepo.org/RPM-GPG-KEY-elrepo.org";
-/// The key that signs ELRepo's packages for Enterprise Linux 10. The rpm of that release refuses to
-/// import the older key, which is 1024-bit DSA.
-const OFFICIAL_ELREPO_KEY_10: &str = "https://www.elrepo.org/RPM-GPG-KEY-v2-elrepo.org";
-/// Creation time of that older key. A master may still have it, from an earlier mfsctl or an
-/// earlier release of the system.
-const OLD_ELREPO_KEY_CREATED: u32 = 0x49be_ffa4;
-/// Major releases of Enterprise Linux. Related systems, such as Fedora and Amazon Linux, are
-/// numbered differently.
-const ENTERPRISE_LINUX_RELEASES: RangeInclusive<u32> = 6..=11;
 
 /// Plans the step `repository`, which sets up the package repositories and their signing keys.
 fn plan_repository(view: &StepView) -> StepOutcome {
@@ -90,23 +64,6 @@ pub(in crate::step) fn repository_actions(view: &StepView) -> Result<Vec<HostAct
     }
 }
 
-/// Returns the new content of mfsctl's apt sources list if it is about to change, as in an upgrade:
-/// the official repository has a separate URL for each version line. Returns `None` if it is
-/// unchanged, or unless the node uses apt with the official repository.
-pub fn pending_apt_sources_list(view: &StepView) -> Option<String> {
-    if view.cluster.repositories.moosefs != MooseFsSource::Official
-        || !matches!(package_family(view), Ok(PackageFamily::Apt))
-    {
-        return None;
-    }
-    let actions = apt_repository_actions(view).ok()?;
-    actions
-        .iter()
-        .filter_map(HostAction::file)
-        .find(|file| file.path == APT_LIST)
-        .map(|file| file.content.clone())
-}
-
 /// Returns the node's package manager family, or refuses if its system is unsupported.
 pub fn package_family(view: &StepView) -> Result<PackageFamily, StepRefusal> {
     let os = &view.facts.system.os;
@@ -131,125 +88,6 @@ fn describe_package_source(view: &StepView) -> String {
     }
 }
 
-/// Returns the actions that write MooseFS's apt source and key and refresh its package list. They
-/// remove mfsctl's files instead if packages come from the distribution, and its sources list if
-/// the host already has the same source.
-fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    let os = &view.facts.system.os;
-    let mut actions = Vec::new();
-    let line = match &view.cluster.repositories.moosefs {
-        MooseFsSource::Distribution => {
-            return Ok([APT_LIST, APT_KEY]
-                .into_iter()
-                .filter_map(|path| remove_file_if_present(view, path))
-                .collect());
-        }
-        MooseFsSource::Official => {
-            actions.extend(download_key_if_missing(view, APT_KEY, OFFICIAL_APT_KEY));
-            format!("deb [signed-by={APT_KEY}] {} {} main\n", official_apt_url(view)?, os.codename)
-        }
-        MooseFsSource::Mirror(mirror) => {
-            if let Some(key) = mirror_key_file(mirror, APT_KEY) {
-                actions.extend(file::ensure_file(view, key.with_marker(APT_UPDATE_MARKER))?);
-            }
-            let signed = if mirror.key.is_some() {
-                format!("[signed-by={APT_KEY}] ")
-            } else {
-                String::new()
-            };
-            let components = if mirror.suite.ends_with('/') {
-                String::new()
-            } else {
-                format!(" {}", mirror.components.join(" "))
-            };
-            format!("deb {signed}{} {}{components}\n", mirror.url, mirror.suite)
-        }
-    };
-
-    let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}"))
-        .with_marker(APT_UPDATE_MARKER);
-    let list = file::ensure_file(view, list)?;
-    if list.is_some()
-        && has_apt_source(view, &line)
-        && !moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive)
-    {
-        return Ok(remove_file_if_present(view, APT_LIST).into_iter().collect());
-    }
-
-    actions.extend(list);
-    if !actions.is_empty() || view.pending_markers.contains(APT_UPDATE_MARKER) {
-        // Refresh only this list. The host's other sources may be unreachable, and do not matter
-        // here.
-        let options =
-            ["APT::Update::Error-Mode=any", "Acquire::Retries=2", "Acquire::http::Timeout=20"];
-        let argv = ["sh", "-s", "--", APT_LIST]
-            .into_iter()
-            .chain(options.into_iter().flat_map(|o| ["-o", o]));
-        let official = "the official MooseFS repository, and its signing key again if that has \
-                        changed"
-            .to_owned();
-        let from =
-            moosefs_mirror(view.cluster).map_or(official, |m| url_without_credentials(&m.url));
-        actions.push(
-            HostAction::run(format!("read the package list of {from}"), argv)
-                .with_stdin(APT_UPDATE_SCRIPT)
-                .with_timeout(DOWNLOAD_TIMEOUT)
-                .clears_marker(APT_UPDATE_MARKER),
-        );
-    }
-    Ok(actions)
-}
-
-/// Returns whether one of the host's own enabled lists already has the apt source in `line`, as it
-/// does after following MooseFS's instructions.
-///
-/// If one source is configured twice with two keys, apt reads no list at all
-/// (apt-pkg/deb/debmetaindex.cc, `SetSignedBy`). It treats HTTP and HTTPS as the same source.
-fn has_apt_source(view: &StepView, line: &str) -> bool {
-    let normalize = |token: &str| {
-        url_without_credentials(token)
-            .rsplit("://")
-            .next()
-            .unwrap_or_default()
-            .trim_end_matches('/')
-            .to_owned()
-    };
-    let expected: Vec<String> = line
-        .split_whitespace()
-        .skip(1)
-        .filter(|token| !token.starts_with('['))
-        .map(normalize)
-        .collect();
-
-    let mut enabled = view
-        .facts
-        .packages
-        .sources
-        .values()
-        .filter(|tokens| !tokens.windows(2).any(|pair| pair == ["Enabled:", "no"]));
-    enabled.any(|tokens| {
-        expected.iter().all(|expected| tokens.iter().any(|token| normalize(token) == *expected))
-    })
-}
-
-/// Returns the base URL of the official apt repository for this distribution and version line, or
-/// refuses if there is none.
-fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
-    let os = &view.facts.system.os;
-    if view.cluster.moosefs.version == VersionLine::V2
-        || !matches!(os.id.as_str(), "debian" | "ubuntu")
-        || os.codename.is_empty()
-    {
-        return Err(no_official_repository_refusal(view));
-    }
-    Ok(format!(
-        "http://repository.moosefs.com/moosefs-{}/apt/{}/{}",
-        major_version(view),
-        os.id,
-        os.codename
-    ))
-}
-
 /// Builds the refusal for a system that has no official repository of the inventory's version line.
 fn no_official_repository_refusal(view: &StepView) -> StepRefusal {
     let line = view.cluster.moosefs.version.as_str();
@@ -260,114 +98,6 @@ fn no_official_repository_refusal(view: &StepView) -> StepRefusal {
               mirror"
             .to_owned(),
     }
-}
-
-/// Returns the actions that set up the yum or dnf repositories: CentOS 7's base repositories,
-/// MooseFS's, and ELRepo on a master.
-fn rpm_repository_actions(
-    view: &StepView,
-    family: PackageFamily,
-) -> Result<Vec<HostAction>, StepRefusal> {
-    let mut actions: Vec<HostAction> = ensure_centos7_base_repository(view)?.into_iter().collect();
-    match &view.cluster.repositories.moosefs {
-        MooseFsSource::Distribution => {
-            actions.extend(remove_downloaded_repo_file(view));
-            actions.extend(remove_file_if_present(view, YUM_REPO));
-        }
-        MooseFsSource::Official => {
-            let url = official_repo_file_url(view)?;
-            actions.extend(download_and_import_key(view, YUM_KEY, OFFICIAL_YUM_KEY));
-            // The file for another version line or system release has the same name.
-            let is_outdated = |text: &str| {
-                ["2", "3", "4"]
-                    .iter()
-                    .any(|n| *n != major_version(view) && text.contains(&format!("/moosefs-{n}/")))
-                    || names_other_el_release(view, text, "/yum/")
-            };
-
-            let is_current = view
-                .facts
-                .files
-                .content(YUM_OFFICIAL)
-                .is_some_and(|text| text.contains("baseurl") && !is_outdated(text));
-            if !is_current {
-                actions.push(download_action(
-                    format!("fetch {url} to {YUM_OFFICIAL}"),
-                    &url,
-                    YUM_OFFICIAL,
-                    &["^gpgcheck *= *1", DOWNLOADED_COMMENT],
-                ));
-            }
-            actions.extend(remove_file_if_present(view, YUM_REPO));
-        }
-        MooseFsSource::Mirror(mirror) => {
-            actions.extend(remove_downloaded_repo_file(view));
-            actions.extend(rpm_mirror_actions(
-                view,
-                mirror,
-                "mfsctl-moosefs",
-                "MooseFS",
-                YUM_REPO,
-                YUM_KEY,
-            )?);
-        }
-    }
-
-    // LINBIT's module comes from a repository of its own.
-    if view.node.has_role(NodeRole::Master)
-        && view.cluster.repositories.elrepo
-        && !view.facts.packages.is_installed("kmod-drbd")
-    {
-        actions.extend(elrepo_actions(view, family)?);
-    }
-
-    // The lists of a repository that moved must not come from the cache. An unreachable mirror is
-    // also reported here.
-    let changes_mirror = actions
-        .iter()
-        .filter_map(HostAction::file)
-        .any(|file| file.markers.iter().any(|m| m == YUM_REFRESH_MARKER));
-    if changes_mirror || view.pending_markers.contains(YUM_REFRESH_MARKER) {
-        let argv =
-            [package_tool(family), "-q", "--disablerepo=*", "--enablerepo=mfsctl-*", "makecache"];
-        actions.push(
-            HostAction::run("read the package lists of the mirrors", argv)
-                .with_timeout(DOWNLOAD_TIMEOUT)
-                .clears_marker(YUM_REFRESH_MARKER),
-        );
-    }
-    Ok(actions)
-}
-
-/// Returns the action that points CentOS 7's own repositories to `repositories.base_url`, because
-/// its mirror lists no longer exist. Returns `None` on other systems, without that setting, or if
-/// the file is up to date.
-fn ensure_centos7_base_repository(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
-    let os = &view.facts.system.os;
-    let Some(url) = view
-        .cluster
-        .repositories
-        .base_url
-        .as_ref()
-        .filter(|_| os.id == "centos" && os.major() == 7)
-    else {
-        return Ok(None);
-    };
-
-    let section = |name: &str, dir: &str| {
-        format!(
-            "[{name}]\n\
-             name=CentOS-7 - {dir}\n\
-             baseurl={url}/{dir}/$basearch/\n\
-             enabled=1\n\
-             gpgcheck=1\n\
-             gpgkey=file:///etc/pki/rpm-gpg/RPM-GPG-KEY-CentOS-7\n"
-        )
-    };
-    let text = [("base", "os"), ("updates", "updates"), ("extras", "extras")]
-        .map(|(name, dir)| section(name, dir))
-        .join("\n");
-    file::ensure_file(view, ManagedFile::new(YUM_BASE, format!("# written by mfsctl\n{text}")))
 }
 
 /// Returns what the versions of a MooseFS version line start with, such as `3.`.
@@ -394,189 +124,11 @@ pub fn package_tool(family: PackageFamily) -> &'static str {
     }
 }
 
-/// Returns the URL of the official `.repo` file for this system and version line, or refuses if
-/// there is none.
-fn official_repo_file_url(view: &StepView) -> Result<String, StepRefusal> {
-    let major = view.facts.system.os.major();
-    let host = match (view.cluster.moosefs.version, major) {
-        (VersionLine::V2, 6 | 7) | (VersionLine::V3, 6) => "http://ppa.moosefs.com",
-        (VersionLine::V3 | VersionLine::V4, 7..=9) => "https://repository.moosefs.com",
-        _ => return Err(no_official_repository_refusal(view)),
-    };
-    Ok(format!("{host}/MooseFS-{}-el{major}.repo", major_version(view)))
-}
-
-/// Returns whether `text` names a release of Enterprise Linux other than the node's, such as `el8`,
-/// directly after `preceded_by`. This shows that the system was upgraded from that release.
-fn names_other_el_release(view: &StepView, text: &str, preceded_by: &str) -> bool {
-    let major = view.facts.system.os.major();
-    ENTERPRISE_LINUX_RELEASES.contains(&major)
-        && ENTERPRISE_LINUX_RELEASES
-            .into_iter()
-            .any(|n| n != major && text.contains(&format!("{preceded_by}el{n}")))
-}
-
-/// Returns the actions that set up ELRepo or its mirror. It provides DRBD for Enterprise Linux,
-/// whose kernels lack it. Refuses a system that ELRepo does not cover.
-fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostAction>, StepRefusal> {
-    if let Some(mirror) = &view.cluster.repositories.elrepo_mirror {
-        return rpm_mirror_actions(
-            view,
-            mirror,
-            "mfsctl-elrepo",
-            "ELRepo",
-            ELREPO_REPO,
-            ELREPO_KEY,
-        );
-    }
-
-    let major = view.facts.system.os.major();
-    if !ENTERPRISE_LINUX_RELEASES.contains(&major) {
-        return Err(StepRefusal {
-            found: format!("ELRepo has no DRBD for {}", view.facts.system.os.pretty),
-            fix: "install DRBD there yourself, and set `repositories.elrepo: false`".to_owned(),
-        });
-    }
-
-    let key = if major >= 10 { OFFICIAL_ELREPO_KEY_10 } else { OFFICIAL_ELREPO_KEY };
-    let mut actions = download_and_import_key(view, ELREPO_KEY, key);
-    if view
-        .facts
-        .packages
-        .version("elrepo-release")
-        .is_none_or(|version| names_other_el_release(view, version, "."))
-    {
-        let file = format!("elrepo-release-{major}.el{major}.elrepo.noarch.rpm");
-        let argv = [
-            package_tool(family),
-            "-y",
-            "-q",
-            "install",
-            &format!("https://www.elrepo.org/{file}"),
-        ];
-        actions
-            .push(HostAction::run("install elrepo-release", argv).with_timeout(DOWNLOAD_TIMEOUT));
-    }
-    Ok(actions)
-}
-
-/// Returns the actions that write the `.repo` file of `mirror` to `path` and import its key from
-/// `key_path`. The file disables `skip_if_unavailable`, because Enterprise Linux 8 and later
-/// otherwise skip an unreachable repository silently.
-fn rpm_mirror_actions(
-    view: &StepView,
-    mirror: &PackageMirror,
-    id: &str,
-    name: &str,
-    path: &str,
-    key_path: &str,
-) -> Result<Vec<HostAction>, StepRefusal> {
-    let url = &mirror.url;
-    let mut actions = Vec::new();
-    let mut text = format!(
-        "# written by mfsctl\n\
-         [{id}]\n\
-         name={name} (mirror)\n\
-         baseurl={url}\n\
-         enabled=1\n\
-         gpgcheck=1\n\
-         skip_if_unavailable=0\n"
-    );
-
-    if let Some(key) = mirror_key_file(mirror, key_path) {
-        actions = import_key_actions(
-            view,
-            file::ensure_file(view, key.clone().with_marker(key_import_marker(key_path)))?,
-            &key.content,
-            key_path,
-        );
-        text += &format!("gpgkey=file://{key_path}\n");
-    }
-
-    actions.extend(file::ensure_file(
-        view,
-        ManagedFile::new(path, text).with_marker(YUM_REFRESH_MARKER),
-    )?);
-    Ok(actions)
-}
-
-/// Returns the mirror's signing key as a file at `path`, if the inventory provides one.
-fn mirror_key_file(mirror: &PackageMirror, path: &str) -> Option<ManagedFile> {
-    mirror.key.as_ref().map(|key| ManagedFile::new(path, format!("{}\n", key.trim_end())))
-}
-
-/// Returns the actions that download a signing key from `url` to `path` and import it into rpm, as
-/// far as that is still needed.
-fn download_and_import_key(view: &StepView, path: &str, url: &str) -> Vec<HostAction> {
-    import_key_actions(
-        view,
-        download_key_if_missing(view, path, url),
-        view.facts.files.content(path).unwrap_or_default(),
-        path,
-    )
-}
-
-/// Returns `write_key`, the action that puts a signing key at `path`, followed by the key's import
-/// into rpm. The import is omitted if nothing is written and rpm already knows `key`.
-fn import_key_actions(
-    view: &StepView,
-    write_key: Option<HostAction>,
-    key: &str,
-    path: &str,
-) -> Vec<HostAction> {
-    let marker = key_import_marker(path);
-    let is_known = !view.pending_markers.contains(&marker)
-        && view.facts.packages.rpm_keys.iter().any(|name| pgp::matches_rpm_key_name(key, name));
-    let import = || {
-        HostAction::run(format!("import {path} into rpm"), ["rpm", "--import", path])
-            .clears_marker(marker)
-    };
-    let import = (write_key.is_some() || !is_known).then(import);
-    write_key.into_iter().chain(import).collect()
-}
-
-/// Returns the marker that is pending while the key at `path` must be imported into rpm.
-fn key_import_marker(path: &str) -> String {
-    format!("rpm-import:{}", path.rsplit('/').next().unwrap_or(path))
-}
-
-/// Returns the action that downloads a signing key from `url` to `path`, or `None` if a usable key
-/// is already there.
-fn download_key_if_missing(view: &StepView, path: &str, url: &str) -> Option<HostAction> {
-    let is_refused =
-        |created: u32| url == OFFICIAL_ELREPO_KEY_10 && created == OLD_ELREPO_KEY_CREATED;
-    let has_usable_key = view
-        .facts
-        .files
-        .content(path)
-        .and_then(pgp::key_creation_time)
-        .is_some_and(|created| !is_refused(created));
-    (!has_usable_key).then(|| {
-        download_action(
-            format!("fetch the signing key from {url} to {path}"),
-            url,
-            path,
-            &[KEY_PATTERN],
-        )
-    })
-}
-
 /// Returns the action that downloads `url` to `path`. `extra_args` holds a pattern that must occur
 /// in the file and, optionally, a line to append.
 fn download_action(title: String, url: &str, path: &str, extra_args: &[&str]) -> HostAction {
     let argv = ["sh", "-s", "--", url, path].into_iter().chain(extra_args.iter().copied());
     HostAction::run(title, argv).with_stdin(DOWNLOAD_SCRIPT).with_timeout(DOWNLOAD_TIMEOUT)
-}
-
-/// Returns the action that removes the official `.repo` file if mfsctl downloaded it. While that
-/// repository is unreachable, yum installs nothing from the others either.
-fn remove_downloaded_repo_file(view: &StepView) -> Option<HostAction> {
-    let is_ours = view
-        .facts
-        .files
-        .content(YUM_OFFICIAL)
-        .is_some_and(|text| text.lines().any(|line| line == DOWNLOADED_COMMENT));
-    is_ours.then(|| remove_file_if_present(view, YUM_OFFICIAL)).flatten()
 }
 
 /// Returns the action that removes a file left by an earlier choice of repository, or `None` if the
@@ -599,7 +151,12 @@ pub fn url_without_credentials(url: &str) -> String {
 mod tests {
     //! Tests the planning of the `repository` step, and its download script.
 
+    use super::apt::APT_UPDATE_MARKER;
+    use super::keys::key_import_marker;
+    use super::rpm::DOWNLOADED_COMMENT;
     use super::*;
+    use crate::inventory::layout::storage::{APT_KEY, APT_LIST, ELREPO_KEY, YUM_KEY, YUM_OFFICIAL};
+    use crate::inventory::model::PackageMirror;
     use crate::step::moosefs::daemon::script_command;
     use crate::step::testing::{StepFixture, render_outcome, run_with_stubs};
 

@@ -377,37 +377,7 @@ pub fn erase_disk_if_allowed(
     let node = &view.node.name;
     let users = device_users(view, &probe.path);
     if !users.is_empty() {
-        let tree = view.facts.blocks.device_tree(&probe.path);
-        let stacked = || tree.iter().skip(1);
-        let is_unmounted = tree.iter().all(|d| d.mountpoint.is_empty());
-        let volumes: Vec<String> = stacked()
-            .filter(|d| d.kind == "lvm")
-            .map(|d| format!("/dev/mapper/{}", d.name))
-            .collect();
-        let fix = if let Some(multipath) = stacked().find(|d| d.kind == "mpath") {
-            format!("it is one path of a multipath disk: use /dev/mapper/{}", multipath.name)
-        } else if let Some(raid) =
-            stacked().find(|d| d.kname.starts_with("md")).filter(|_| is_unmounted)
-        {
-            // Systems assemble the remains of a RAID automatically.
-            format!(
-                "use another disk; or, if you do not need that RAID, stop it with `mdadm --stop \
-                 /dev/{}`, then run this again",
-                raid.kname
-            )
-        } else if is_unmounted
-            && !volumes.is_empty()
-            && stacked().all(|d| ["part", "lvm"].contains(&d.kind.as_str()))
-        {
-            // Systems activate every volume group that they find.
-            format!(
-                "use another disk; or, if you do not need the volumes on it, deactivate them with \
-                 `lvchange -an {}`, then run this again",
-                volumes.join(" ")
-            )
-        } else {
-            "use another disk, or free this one yourself first".to_owned()
-        };
+        let fix = used_disk_remedy(view, probe);
         return Err(StepRefusal {
             found: format!("{device} on {node} is in use: {}", users.join("; ")),
             fix,
@@ -422,6 +392,52 @@ pub fn erase_disk_if_allowed(
         });
     }
 
+    require_overwrite_option(view, device, probe)?;
+    refuse_multi_disk_group(view, device, probe)?;
+    Ok(erase_actions(view, device, probe))
+}
+
+/// Returns the remedy for a disk that is in use, which depends on what uses it.
+fn used_disk_remedy(view: &StepView, probe: &DeviceScan) -> String {
+    let tree = view.facts.blocks.device_tree(&probe.path);
+    let stacked = || tree.iter().skip(1);
+    let is_unmounted = tree.iter().all(|d| d.mountpoint.is_empty());
+    let volumes: Vec<String> =
+        stacked().filter(|d| d.kind == "lvm").map(|d| format!("/dev/mapper/{}", d.name)).collect();
+
+    if let Some(multipath) = stacked().find(|d| d.kind == "mpath") {
+        format!("it is one path of a multipath disk: use /dev/mapper/{}", multipath.name)
+    } else if let Some(raid) =
+        stacked().find(|d| d.kname.starts_with("md")).filter(|_| is_unmounted)
+    {
+        // Systems assemble the remains of a RAID automatically.
+        format!(
+            "use another disk; or, if you do not need that RAID, stop it with `mdadm --stop \
+             /dev/{}`, then run this again",
+            raid.kname
+        )
+    } else if is_unmounted
+        && !volumes.is_empty()
+        && stacked().all(|d| ["part", "lvm"].contains(&d.kind.as_str()))
+    {
+        // Systems activate every volume group that they find.
+        format!(
+            "use another disk; or, if you do not need the volumes on it, deactivate them with \
+             `lvchange -an {}`, then run this again",
+            volumes.join(" ")
+        )
+    } else {
+        "use another disk, or free this one yourself first".to_owned()
+    }
+}
+
+/// Refuses unless the operator named the disk in `--overwrite`.
+fn require_overwrite_option(
+    view: &StepView,
+    device: &str,
+    probe: &DeviceScan,
+) -> Result<(), StepRefusal> {
+    let node = &view.node.name;
     let overwrite_key = format!("{node}:{device}");
     if !view.options.overwrite.contains(&overwrite_key) {
         let erase_advice = if view.options.volume_growth.is_some() {
@@ -443,7 +459,16 @@ pub fn erase_disk_if_allowed(
             ),
         });
     }
+    Ok(())
+}
 
+/// Refuses a disk whose volume group has several physical volumes.
+fn refuse_multi_disk_group(
+    view: &StepView,
+    device: &str,
+    probe: &DeviceScan,
+) -> Result<(), StepRefusal> {
+    let node = &view.node.name;
     let groups: Vec<&str> = view
         .facts
         .blocks
@@ -464,7 +489,12 @@ pub fn erase_disk_if_allowed(
             ),
         });
     }
+    Ok(())
+}
 
+/// Returns the actions that erase the signatures of a disk and its partitions. Each is guarded
+/// against a disk that has changed or come into use since the survey.
+fn erase_actions(view: &StepView, device: &str, probe: &DeviceScan) -> Vec<HostAction> {
     let require_same_disk = |action: HostAction| {
         action.require(
             format!("{device} is unchanged since the plan was made, and not in use"),
@@ -501,7 +531,7 @@ pub fn erase_disk_if_allowed(
         HostAction::run(title, ["sh", "-c", &erase, "mfsctl-erase", "wipefs", "-a", &probe.path])
             .with_impact(ActionImpact::ErasesData),
     ));
-    Ok(actions)
+    actions
 }
 
 /// Returns the name of the volume group that the physical volume at `path` belongs to.

@@ -103,16 +103,17 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
         });
     }
 
-    ha_config::parse_vrrp_instances(text).iter().any(|vrrp| vrrp.addresses.contains(&vip)).then(
-        || {
-            StepRefusal {
-        found: format!("keepalived on {name} has {vip} in a configuration that is not mfsctl's: \
-                        clients would lose the master"),
+    let has_vip =
+        ha_config::parse_vrrp_instances(text).iter().any(|vrrp| vrrp.addresses.contains(&vip));
+    has_vip.then(|| StepRefusal {
+        found: format!(
+            "keepalived on {name} has {vip} in a configuration that is not mfsctl's: clients would \
+             lose the master"
+        ),
         fix: "adopt that cluster with `mfsctl adopt`, which keeps it serving (`mfsctl docs built \
-              by hand`)".to_owned(),
-    }
-        },
-    )
+              by hand`)"
+            .to_owned(),
+    })
 }
 
 /// Renders `keepalived.conf` for this master, using only VRRP features that both masters support.
@@ -120,36 +121,11 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
 fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     let cluster = view.cluster;
     let node = view.node;
-    let network = &view.facts.network;
     let keepalived = &cluster.keepalived;
-    let refuse = |found: String, fix: &str| StepRefusal { found, fix: fix.to_owned() };
     let peer = cluster.peer(node);
-    let interface = match &cluster.vip.interface {
-        Some(name) if network.addresses.iter().any(|a| a.interface == *name) => name.clone(),
-        Some(name) => {
-            let found = format!(
-                "there is no interface {name} with an IPv4 address on {} (it has {})",
-                node.name,
-                describe_interfaces(view)
-            );
-            return Err(refuse(
-                found,
-                "correct vip.interface in the inventory, or remove it: then mfsctl finds it by the \
-                 node's address",
-            ));
-        }
-        None => network.interface_of(node.address).map(str::to_owned).ok_or_else(|| {
-            let found = format!(
-                "no interface of {} has its address {} (it has {})",
-                node.name,
-                node.address,
-                describe_interfaces(view)
-            );
-            refuse(found, "correct the node's address, or set vip.interface in the inventory")
-        })?,
-    };
-
+    let interface = find_vip_interface(view)?;
     check_vip_in_interface_network(view, &interface)?;
+
     // The SELinux policy of Enterprise Linux (keepalived.te) lets keepalived read none of mfsctl's
     // files, and call only scripts in its own directory.
     let confined =
@@ -161,24 +137,7 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
         interface.as_str()
     };
 
-    // Both masters use what the older keepalived supports, because they must also receive each
-    // other's adverts while one is upgraded.
-    let supports_short_adverts = |facts: &HostFacts| {
-        facts.has_capability(&capability::SHORT_ADVERTS) && !facts.sends_bad_vrrp_checksums()
-    };
-    let peer_facts = view.peer_facts();
-
-    // An unreachable peer still has the version of VRRP that both had, and will come back with it.
-    let previous_config = view
-        .facts
-        .files
-        .content(ha_layout::KEEPALIVED_CONF)
-        .filter(|_| peer_facts.is_none())
-        .unwrap_or_default();
-    let use_short_adverts = previous_config.contains(" version 3\n")
-        || (!previous_config.contains(" version 2\n")
-            && supports_short_adverts(view.facts)
-            && peer_facts.is_none_or(supports_short_adverts));
+    let use_short_adverts = can_use_short_adverts(view);
     let advert = if use_short_adverts {
         keepalived.advert_interval
     } else {
@@ -211,6 +170,61 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
         file = file.with_mode(0o600).with_secret(password);
     }
     Ok(file)
+}
+
+/// Returns the interface for the virtual IP: `vip.interface`, or else the one with the node's
+/// address. Refuses if the node has no such interface.
+fn find_vip_interface(view: &StepView) -> Result<String, StepRefusal> {
+    let node = view.node;
+    let network = &view.facts.network;
+    let refuse = |found: String, fix: &str| StepRefusal { found, fix: fix.to_owned() };
+
+    match &view.cluster.vip.interface {
+        Some(name) if network.addresses.iter().any(|a| a.interface == *name) => Ok(name.clone()),
+        Some(name) => {
+            let found = format!(
+                "there is no interface {name} with an IPv4 address on {} (it has {})",
+                node.name,
+                describe_interfaces(view)
+            );
+            Err(refuse(
+                found,
+                "correct vip.interface in the inventory, or remove it: then mfsctl finds it by the \
+                 node's address",
+            ))
+        }
+        None => network.interface_of(node.address).map(str::to_owned).ok_or_else(|| {
+            let found = format!(
+                "no interface of {} has its address {} (it has {})",
+                node.name,
+                node.address,
+                describe_interfaces(view)
+            );
+            refuse(found, "correct the node's address, or set vip.interface in the inventory")
+        }),
+    }
+}
+
+/// Returns whether both masters support advert intervals of less than a second.
+fn can_use_short_adverts(view: &StepView) -> bool {
+    // Both masters use what the older keepalived supports, because they must also receive each
+    // other's adverts while one is upgraded.
+    let supports_short_adverts = |facts: &HostFacts| {
+        facts.has_capability(&capability::SHORT_ADVERTS) && !facts.sends_bad_vrrp_checksums()
+    };
+    let peer_facts = view.peer_facts();
+
+    // An unreachable peer still has the version of VRRP that both had, and will come back with it.
+    let previous_config = view
+        .facts
+        .files
+        .content(ha_layout::KEEPALIVED_CONF)
+        .filter(|_| peer_facts.is_none())
+        .unwrap_or_default();
+    previous_config.contains(" version 3\n")
+        || (!previous_config.contains(" version 2\n")
+            && supports_short_adverts(view.facts)
+            && peer_facts.is_none_or(supports_short_adverts))
 }
 
 /// Refuses a virtual IP outside the networks of `interface`, as can happen with masters in a /25:

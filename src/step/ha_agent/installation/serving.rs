@@ -32,18 +32,7 @@ while read -r until _ 2>/dev/null </run/mfs-ha/restarting && read -r now _ </pro
 pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let facts = view.facts;
     let vip = view.cluster.vip.address;
-    if let Some((_, reason)) = &facts.ha_agent.planned_stop {
-        let fix = if reason == ha_layout::CLUSTER_REMOVAL_REASON {
-            "finish the removal with `mfsctl remove-cluster`, then provision again; to keep the \
-             cluster, run `mfsctl start`"
-        } else {
-            "run `mfsctl start` first: until then no master serves"
-        };
-        return Err(StepRefusal {
-            found: format!("this master is stopped on purpose: {reason}"),
-            fix: fix.to_owned(),
-        });
-    }
+    refuse_planned_stop(view)?;
 
     let has_vip = facts.network.has_address(vip);
     let running = facts.units.get(ha_layout::MASTER_UNIT).is_active();
@@ -74,36 +63,9 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
         refuse_unrequested_upgrade(view, |new| {
             format!("`mfsctl upgrade masters --to {new}` backs up the metadata and continues")
         })?;
-        let title = format!(
-            "restart mfsmaster in place: clients wait about {} s",
-            estimated_restart_seconds(view)
-        );
-        let action = HostAction::run(title, [ha_layout::HA_SCRIPT, "restart-master"])
-            .with_impact(ActionImpact::Interrupts)
-            .with_timeout(MASTER_RESTART_TIMEOUT);
-        let still_needed = script_command(
-            RESTART_STILL_NEEDED_CHECK,
-            &[format!("{PENDING_DIR}/{}", ha_layout::MASTER_RESTART_MARKER)],
-        );
-        let action = action.only_if("no earlier run has restarted it meanwhile", still_needed);
-        actions.push(
-            action
-                .clears_marker(ha_layout::MASTER_RESTART_MARKER)
-                .clears_marker(ha_layout::MASTER_RELOAD_MARKER),
-        );
+        actions.push(restart_master_action(view));
     } else if reload {
-        let reload = if facts.has_capability(&capability::EXPORTS_RELOAD) {
-            vec![ha_layout::HA_SCRIPT.to_owned(), "reload-master".to_owned()]
-        } else {
-            script_command(
-                RELOAD_EXPORTS_SCRIPT,
-                &[EXPORTS_CFG, ha_layout::HA_SCRIPT, "reload-master"],
-            )
-        };
-        actions.push(
-            HostAction::run("reload mfsmaster's settings", reload)
-                .clears_marker(ha_layout::MASTER_RELOAD_MARKER),
-        );
+        actions.push(reload_master_action(view));
     }
 
     // An mfsmaster that listens for chunkservers has loaded its metadata. If it does not listen for
@@ -129,6 +91,56 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
         }
     }
     Ok(StepOutcome::from_actions(actions, format!("serves at {vip}")))
+}
+
+/// Refuses if an operator has stopped this master.
+fn refuse_planned_stop(view: &StepView) -> Result<(), StepRefusal> {
+    if let Some((_, reason)) = &view.facts.ha_agent.planned_stop {
+        let fix = if reason == ha_layout::CLUSTER_REMOVAL_REASON {
+            "finish the removal with `mfsctl remove-cluster`, then provision again; to keep the \
+             cluster, run `mfsctl start`"
+        } else {
+            "run `mfsctl start` first: until then no master serves"
+        };
+        return Err(StepRefusal {
+            found: format!("this master is stopped on purpose: {reason}"),
+            fix: fix.to_owned(),
+        });
+    }
+    Ok(())
+}
+
+/// Returns the action that restarts mfsmaster in place, unless an earlier run has just done so.
+fn restart_master_action(view: &StepView) -> HostAction {
+    let title = format!(
+        "restart mfsmaster in place: clients wait about {} s",
+        estimated_restart_seconds(view)
+    );
+    let action = HostAction::run(title, [ha_layout::HA_SCRIPT, "restart-master"])
+        .with_impact(ActionImpact::Interrupts)
+        .with_timeout(MASTER_RESTART_TIMEOUT);
+
+    let still_needed = script_command(
+        RESTART_STILL_NEEDED_CHECK,
+        &[format!("{PENDING_DIR}/{}", ha_layout::MASTER_RESTART_MARKER)],
+    );
+    let action = action.only_if("no earlier run has restarted it meanwhile", still_needed);
+
+    action
+        .clears_marker(ha_layout::MASTER_RESTART_MARKER)
+        .clears_marker(ha_layout::MASTER_RELOAD_MARKER)
+}
+
+/// Returns the action that makes mfsmaster reload its settings and exports.
+fn reload_master_action(view: &StepView) -> HostAction {
+    let reload = if view.facts.has_capability(&capability::EXPORTS_RELOAD) {
+        vec![ha_layout::HA_SCRIPT.to_owned(), "reload-master".to_owned()]
+    } else {
+        script_command(RELOAD_EXPORTS_SCRIPT, &[EXPORTS_CFG, ha_layout::HA_SCRIPT, "reload-master"])
+    };
+
+    HostAction::run("reload mfsmaster's settings", reload)
+        .clears_marker(ha_layout::MASTER_RELOAD_MARKER)
 }
 
 /// Estimates how many seconds clients wait during a restart of mfsmaster, from the size of the

@@ -278,26 +278,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
             .iter()
             .map(format_set)
             .collect();
-    let all_addresses: BTreeSet<&str> = witnesses
-        .iter()
-        .chain(&old_sets)
-        .flat_map(|list| list.split(' '))
-        .filter(|address| *address != EMPTY_WITNESS_SET)
-        .collect();
-
-    if all_addresses.len() > MAX_WITNESSES {
-        return Err(StepRefusal {
-            found: format!(
-                "the masters would query {} witnesses, including the old ones, but the limit is \
-                 {MAX_WITNESSES}",
-                all_addresses.len()
-            ),
-            fix: "list five or seven of the current witnesses in `ha.witnesses`; if the current \
-                  witnesses already exceed the limit, first run `provision` with the previous \
-                  version of mfsctl"
-                .to_owned(),
-        });
-    }
+    check_witness_count(&witnesses, &old_sets)?;
 
     let secret = witness_secret::secret_for_master(view, !old_sets.is_empty());
     // Timeouts are rounded up to whole seconds, so that none becomes 0: `timeout 0` has no limit,
@@ -324,6 +305,10 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
     let next_vip = earlier_vip.map_or_else(String::new, |_| {
         format!("{}/{}", cluster.vip.address, effective_vip_prefix(view))
     });
+
+    let interface = shell_quote(cluster.vip.interface.as_deref().unwrap_or_default());
+    let epoch =
+        witness_epoch::epoch_for_master(view, |master| has_different_witnesses(view, master));
     let context = json!({
         "node": shell_quote(&view.node.name),
         "peer": shell_quote(&peer.name),
@@ -337,11 +322,11 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "vip": earlier_vip.unwrap_or(cluster.vip.address),
         "vip_prefix": current_or("VIP_PREFIX=", effective_vip_prefix(view).to_string()),
         "next_vip": next_vip,
-        "interface": current_or("INTERFACE=", shell_quote(cluster.vip.interface.as_deref().unwrap_or_default())),
+        "interface": current_or("INTERFACE=", interface),
         "master_port": master_client_port(cluster),
         "witnesses": shell_quote(&witnesses.join(" ")),
         "earlier": shell_quote(&old_sets.join("; ")),
-        "witness_epoch": witness_epoch::epoch_for_master(view, |master| has_different_witnesses(view, master)),
+        "witness_epoch": epoch,
         "witness_port": witness_port::port_for_master(view, !old_sets.is_empty()),
         "witness_secret": shell_quote(secret.expose()),
         "drbd_port": cluster.drbd.port,
@@ -364,4 +349,29 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         .with_mode(0o600)
         .with_secret(&secret)
         .with_marker(ha_layout::HA_RESTART_MARKER))
+}
+
+/// Refuses if the current and former witnesses together are more than the HA agent can count.
+fn check_witness_count(witnesses: &[String], old_sets: &[String]) -> Result<(), StepRefusal> {
+    let all_addresses: BTreeSet<&str> = witnesses
+        .iter()
+        .chain(old_sets)
+        .flat_map(|list| list.split(' '))
+        .filter(|address| *address != EMPTY_WITNESS_SET)
+        .collect();
+
+    if all_addresses.len() > MAX_WITNESSES {
+        return Err(StepRefusal {
+            found: format!(
+                "the masters would query {} witnesses, including the old ones, but the limit is \
+                 {MAX_WITNESSES}",
+                all_addresses.len()
+            ),
+            fix: "list five or seven of the current witnesses in `ha.witnesses`; if the current \
+                  witnesses already exceed the limit, first run `provision` with the previous \
+                  version of mfsctl"
+                .to_owned(),
+        });
+    }
+    Ok(())
 }

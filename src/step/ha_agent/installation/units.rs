@@ -32,42 +32,14 @@ use crate::step::{HostAction, StepOutcome, StepRefusal, StepView, is_primary};
 ///
 /// Links for SysV scripts are skipped. On Debian they take longer than all the rest, and systemd
 /// ignores them where units exist.
-const ENABLE_UNITS_SCRIPT: &str = r#"
-target=$1 volume=$2
-shift 2
-SYSTEMCTL_SKIP_SYSV=1
-export SYSTEMCTL_SKIP_SYSV
-units=/usr/lib/systemd/system
-[ -e "$units/drbd@.target" ] || units=/lib/systemd/system
-if [ -e "$units/drbd@.target" ]; then
-  [ ! -e "$units/drbd-configured.target" ] || set -- drbd-configured.target "$@"
-  old=$(systemctl is-enabled drbd.service 2>/dev/null)
-  [ "$old" != enabled ] || for other in $(drbdadm sh-resources 2>/dev/null); do
-    [ "drbd@$other.target" = "$target" ] || set -- "$@" "drbd@$other.target" "drbd-lvchange@$other.service"
-  done
-  systemctl enable "$target" "$volume" "$@" || exit
-  [ "$old" != enabled ] || systemctl --quiet --no-reload disable drbd.service
-  systemctl start "$volume" "$target"
-else
-  systemctl enable drbd.service "$@" || exit
-  own=${target#drbd@}
-  [ "$(drbdadm sh-resources)" != "${own%.target}" ] || systemctl start drbd.service
-fi"#;
+const ENABLE_UNITS_SCRIPT: &str = include_str!("units/enable.sh").trim_ascii_end();
 /// Shell check that succeeds if the HA agent's health file `$1` reports this node as healthy, and
 /// otherwise prints the reason. `$2` is the status code of a reason to tolerate, and `$3` is the
 /// message by which released nodes, which write no codes, report that reason.
 ///
 /// A code counts only together with the current message, because after a downgrade the file of
 /// codes is stale.
-const HEALTHY_CHECK: &str = r#"read -r health <"$1" && [ "$health" = 0 ] && exit 0
-why=$(cat "${1%health}why")
-if { read -r code message <"${1%health}why.codes"; } 2>/dev/null && [ "$message" = "$why" ]; then
-  [ -n "$2" ] && [ "$code" = "$2" ] && exit 0
-else
-  [ -n "$3" ] && [ "$why" = "$3" ] && exit 0
-fi
-echo "$why" >&2
-exit 1"#;
+const HEALTHY_CHECK: &str = include_str!("units/check-healthy.sh").trim_ascii_end();
 /// Timeout for the standby to see the active master serve. It is short, because the previous stage
 /// has already seen that master serve.
 const ACTIVE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(60);

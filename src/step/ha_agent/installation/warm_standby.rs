@@ -21,7 +21,8 @@ pub fn plan_warm_standby(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         view,
         ManagedFile::new(WARM_UNIT_FILE, UNIT_TEXT).with_marker(WARM_RESTART_MARKER),
     )?);
-    let has_changed = !actions.is_empty() || view.pending_markers.contains(WARM_RESTART_MARKER);
+    let has_changed = actions.iter().any(|action| action.sets_marker(WARM_RESTART_MARKER))
+        || view.pending_markers.contains(WARM_RESTART_MARKER);
     if unit.is_enabled() {
         actions.extend(daemon::daemon_reload_if_needed(view, &[WARM_UNIT], &actions));
     } else {
@@ -107,6 +108,25 @@ mod tests {
         assert_eq!(
             action_titles(&world.plan("node1", step_planner("removal-units"))),
             ["stop and disable mfs-warm.service"]
+        );
+    }
+
+    #[test]
+    fn changed_comment_does_not_restart_the_warm_standby() {
+        let mut world = StepFixture::new();
+        let plan = |view: &StepView| StepOutcome::from(plan_warm_standby(view));
+        world.plan_and_apply("node1", plan);
+        world.set_unit("node1", WARM_UNIT, "active", "enabled");
+
+        let path = WARM_UNIT_FILE;
+        let installed = world.view("node1").facts.files.content(path).unwrap().to_owned();
+        world.set_file("node1", path, &format!("{installed}# Old.\n"), 0o644);
+
+        let outcome = world.plan("node1", plan);
+        let titles = action_titles(&outcome);
+        assert_eq!(
+            titles[titles.len() - 2..],
+            [format!("change {path}").as_str(), "reload systemd's unit files"]
         );
     }
 }

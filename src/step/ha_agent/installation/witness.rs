@@ -84,7 +84,7 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let unit = view.facts.units.get(ha_layout::WITNESS_SOCKET);
     let needs_restart = !unit.is_active()
         || view.pending_markers.contains(ha_layout::WITNESS_RESTART_MARKER)
-        || daemon::writes_file(&actions, ha_layout::WITNESS_SOCKET_FILE);
+        || actions.iter().any(|action| action.sets_marker(ha_layout::WITNESS_RESTART_MARKER));
     if !unit.is_enabled() {
         // Enabling also makes systemd reload its unit files.
         let enable = [
@@ -128,6 +128,12 @@ fn render_witness_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal
     let ha = &view.cluster.ha;
     let old_secrets = witness_secret::old_secrets_for_witness(view);
     let exposed_secrets: Vec<&str> = old_secrets.iter().map(Secret::expose).collect();
+    let earlier = if exposed_secrets.is_empty() {
+        String::new()
+    } else {
+        shell_quote(&exposed_secrets.join(" "))
+    };
+
     let masters = cluster
         .nodes_with_role(NodeRole::Master)
         .map(|master| (master.address.to_string(), master.name.as_str()));
@@ -137,7 +143,7 @@ fn render_witness_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal
         "masters": shell_quote(&addresses.join(" ")),
         "nodes": shell_quote(&names.join(" ")),
         "resource": shell_quote(&cluster.drbd.resource),
-        "earlier": if exposed_secrets.is_empty() { String::new() } else { shell_quote(&exposed_secrets.join(" ")) },
+        "earlier": earlier,
     });
 
     let settings = ManagedFile::new(

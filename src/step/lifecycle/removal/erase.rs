@@ -24,32 +24,7 @@ use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 ///
 /// Arguments: the volume group, the volume, the content type that it must have, `yes` if the group
 /// is mfsctl's, and the physical volume that mfsctl would create.
-pub const DELETE_VOLUME: &str = r#"vg=$1 lv=$2 kind=$3 own=$4 volumes=$5
-if lvs "$vg/$lv" >/dev/null 2>&1; then
-  lvchange -a y "$vg/$lv" || exit
-  found=$(blkid -p -o value -s TYPE -s PTTYPE "/dev/$vg/$lv" 2>&1); status=$?
-  [ "$kind" != drbd ] || ! is_nine "/dev/$vg/$lv" || status=0 found=drbd
-  case $status:$found in "0:$kind" | [02]:) ;; *) echo "/dev/$vg/$lv has $found, not $kind: it is not deleted" >&2; exit 1 ;; esac
-  wipefs -q -a "/dev/$vg/$lv" && lvremove -q -y "$vg/$lv" || exit
-fi
-[ "$own" = yes ] || exit 0
-if vgs "$vg" >/dev/null 2>&1; then
-  [ -z "$(lvs --noheadings -o lv_name "$vg" | tr -d ' ')" ] || exit 0
-  volumes=$(pvs --noheadings -o pv_name,vg_name | awk -v vg="$vg" '$2 == vg { print $1 }')
-  vgremove -q "$vg" || exit
-fi
-for volume in $volumes; do
-  [ -b "$volume" ] || continue
-  ! pvs "$volume" >/dev/null 2>&1 || { mark_erased "$volume" && pvremove -q "$volume"; } || exit
-  disk=$(readlink -f "/sys/class/block/${volume##*/}")
-  grep -qsx PARTNAME=mfsctl "$disk/uevent" || continue
-  disk=${disk%/*}
-  [ "$(ls -d "$disk/${disk##*/}"* | wc -l)" -eq 1 ] || continue
-  # lvs, vgs and pvs also fail when LVM cannot be asked: the group may still be there, with other people's volumes.
-  [ "$(blkid -p -o value -s TYPE "$volume")" != LVM2_member ] || { echo "$volume is still a physical volume: see why pvs fails" >&2; exit 1; }
-  wipefs -q -a "/dev/${disk##*/}" || exit
-  blockdev --rereadpt "/dev/${disk##*/}" 2>/dev/null || :
-done"#;
+pub const DELETE_VOLUME: &str = include_str!("erase/delete-volume.sh").trim_ascii_end();
 /// Succeeds if the device `$1` has the label `$2` and is not mounted. Device names can change,
 /// whereas mfsctl's labels identify the node and the path.
 const CHECK_LABEL_AND_UNMOUNTED: &str = r#"[ "$(blkid -p -o value -s LABEL "$1")" = "$2" ] && ! grep -q "^$(readlink -f "$1") " /proc/mounts"#;

@@ -22,17 +22,7 @@ pub(super) const LACKS_DRBD9_METADATA_CHECK: &str =
     r#"test -b "$1" || exit 1; is_nine "$1"; test $? -eq 1"#;
 /// Polls the online verification of resource `$1`. Exits with 0 if it has ended without
 /// differences, 1 while it runs, and 3 if it found differences or was interrupted.
-const VERIFY_RESULT_SCRIPT: &str = r#"
-said=$(drbdsetup status "$1" --verbose --statistics) || exit 3
-case $said in
-*replication:Verify*) cat /proc/drbd; drbdsetup status "$1" --json; exit 1 ;;
-*replication:Established*) ;;
-*) echo 'the masters were disconnected while their copies were compared: run this again' >&2; exit 3 ;;
-esac
-differ=$(printf '%s\n' "$said" | sed -n 's/.*out-of-sync:\([1-9][0-9]*\).*/\1/p')
-[ -n "$differ" ] || exit 0
-echo "$differ KiB differ: \`drbdadm disconnect $1 && drbdadm connect $1\` copies them again; check the disks, then run this again" >&2
-exit 3"#;
+const VERIFY_RESULT_SCRIPT: &str = include_str!("convert/verify-result.sh").trim_ascii_end();
 
 /// Returns whether a master has DRBD 9 installed but has not finished the conversion: 8.4 is still
 /// loaded or has left its metadata on the volume, or the new copy has not been verified yet.

@@ -29,24 +29,7 @@ pub(super) const RESYNC_DONE_STATES: &str = "*ds:UpToDate/UpToDate*";
 /// Script that exits with 0 in one of the states that replace `WANTED`, and with 3 if the peer
 /// stays disconnected for half a minute. Otherwise it prints the progress of the resync and exits
 /// with 1.
-const POLL_STATE_TEMPLATE: &str = r#"
-tries=0
-while line=$(state "$1" "$2"); do
-  case $line in
-  WANTED) exit 0 ;;
-  *ds:*/DUnknown*|cs:\ *|cs:Unconfigured*|'') ;;
-  *) break ;;
-  esac
-  tries=$((tries + 1))
-  if [ "$tries" -ge 30 ]; then
-    echo "the other master is not connected (${line:-the resource is not up}): nothing is synchronised, see mfsctl status" >&2
-    exit 3
-  fi
-  sleep 1
-done
-cat /proc/drbd
-grep -q '^version: 8' /proc/drbd || drbdsetup status "$2" --json
-exit 1"#;
+const POLL_STATE_TEMPLATE: &str = include_str!("sync/poll-state.sh").trim_ascii_end();
 /// Shell check that succeeds if neither side is Primary, this side is UpToDate, and the HA agent
 /// does not control the roles (see [`ha_agent::is_ha_active`]).
 ///

@@ -35,26 +35,8 @@ pub(super) const BLANK_VOLUME_CHECK: &str = r#"test -b "$1" && test -r "$1" || e
 /// DRBD requires the first 68 KiB to be zero. On a volume that mfsctl has just created (it has the
 /// LVM tag `$2`), they hold only the leftovers of an earlier volume, so the script zeroes them. It
 /// does the same with leftover metadata of DRBD 9, which `lvcreate` did not recognise.
-const NO_FOREIGN_DATA_SCRIPT: &str = r#"
-test -b "$1" || { echo "$1: no such block device" >&2; exit 1; }
-found=$(blkid -p -o value -s TYPE -s PTTYPE "$1"); status=$?
-if [ "$found" != drbd ] && is_nine "$1"; then
-  [ "$status" -eq 2 ] && lvs --noheadings -o lv_tags "$1" | grep -qw "$2" || exit 0
-  dd if=/dev/zero of="$1" bs=4096 seek=$((sectors / 8 - 1)) count=1 conv=notrunc,fsync 2>/dev/null || exit
-fi
-case $found in
-drbd) exit 0 ;;
-'')
-  [ "$status" -ne 2 ] || ! cmp -s -n 69632 "$1" /dev/zero || exit 0
-  if [ "$status" -eq 2 ] && lvs --noheadings -o lv_tags "$1" | grep -qw "$2"; then
-    dd if=/dev/zero of="$1" bs=69632 count=1 conv=notrunc,fsync 2>/dev/null
-    exit
-  fi
-  found='data of an unknown kind'
-  ;;
-esac
-echo "$1 holds $found: nothing is written over it" >&2
-exit 1"#;
+const NO_FOREIGN_DATA_SCRIPT: &str =
+    include_str!("volume/check-no-foreign-data.sh").trim_ascii_end();
 /// Creates DRBD's metadata for resource `$1`, and then removes the tag `$3`, which marks a new
 /// volume, from the volume `$2`.
 ///
