@@ -30,16 +30,11 @@ pub fn draft_mounts(
         if all.iter().any(|other| other.mount.path == discovered.mount.path) {
             continue;
         }
-        let master_address = machine
-            .discovery
-            .names
-            .get(&discovered.master)
-            .copied()
-            .or_else(|| discovered.master.parse().ok());
 
-        if master_address.is_some_and(|address| {
+        let is_other_cluster = resolve_host(machine, &discovered.master).is_some_and(|address| {
             address != vip && !masters.iter().any(|master| master.network.has_address(address))
-        }) {
+        });
+        if is_other_cluster {
             let description =
                 format!("{source} mounts {} from {}", discovered.mount.path, discovered.master);
             remarks.add_for_machine(
@@ -61,118 +56,152 @@ pub fn draft_mounts(
             continue;
         }
 
-        let mounted =
-            machine.mounts.mounted_at(&discovered.mount.path).is_some_and(|m| m.is_moosefs());
-        let mut passwords: Vec<Option<&Secret>> = exports
-            .iter()
-            .filter(|e| export::allows_mount(e, node_address, &discovered.mount.folder))
-            .map(|e| e.password.as_ref())
-            .collect();
-
-        // A client that presents a password gets the rights of that export (`exports_check` in
-        // mfsmaster/exports.c), not those of an export without one.
-        let is_hidden_password = |option: &String| {
-            option.starts_with("mfsmd5pass=") || option.starts_with("mfspassfile=")
-        };
-        if discovered.mount.password.is_some() {
-            discovered.mount.options.retain(|option| !is_hidden_password(option));
-        }
-        if mounted
-            && discovered.mount.options.iter().any(is_hidden_password)
-            && passwords.iter().any(Option::is_some)
+        if !resolve_password(machine, source, &mut discovered.mount, node_address, exports, remarks)
         {
-            passwords.retain(Option::is_some);
-        }
-
-        let allowed = passwords
-            .iter()
-            .any(|password| password.is_none() || *password == discovered.mount.password.as_ref());
-
-        // A mount that is active got its password from elsewhere. For any other refused mount,
-        // `mfsctl provision` would fail every time.
-        if !allowed && !mounted {
-            let description = format!(
-                "{source} has {}, which the master refuses and which is not mounted",
-                discovered.mount.path
-            );
-            let advice = "the mount is left unchanged: mfsexports.cfg has another password for it, \
-                          or does not export the directory";
-            remarks.add_for_machine(RemarkSeverity::Change, machine, description, advice);
             continue;
         }
 
-        // Without the password, the new line in fstab would fail at the next boot.
-        match passwords.as_slice() {
-            [Some(sole_password), others @ ..]
-                if !allowed && others.iter().all(|other| *other == Some(*sole_password)) =>
-            {
-                discovered.mount.password = Some((*sole_password).clone());
-                discovered.mount.options.retain(|option| !is_hidden_password(option));
-            }
-            [_, ..] if !allowed => {
-                let description = format!(
-                    "{source} mounts {} with a password that mfsctl cannot read",
-                    discovered.mount.path
-                );
-                remarks.add_for_machine(
-                    RemarkSeverity::Blocker,
-                    machine,
-                    description,
-                    "add the password to /etc/fstab with mfspassword=: the next boot needs it",
-                );
-            }
-            _ => {}
-        }
+        note_mount_changes(machine, source, &discovered, vip, remarks);
+        drop_invalid_options(machine, &mut discovered.mount, remarks);
+        all.push(discovered);
+    }
+    all.into_iter().map(|discovered| discovered.mount).collect()
+}
 
-        if master_address.is_some_and(|address| address != vip) {
-            let description = format!(
-                "{source} mounts {} from {}, not from the virtual IP",
-                discovered.mount.path, discovered.master
-            );
+/// Returns the address that `host`, a name or an address, has on the machine.
+fn resolve_host(machine: &UnmanagedMachine, host: &str) -> Option<Ipv4Addr> {
+    machine.discovery.names.get(host).copied().or_else(|| host.parse().ok())
+}
+
+/// Gives `mount` the password that the exports require, or adds a blocker if that is ambiguous.
+/// Returns `false`, with a remark, if the master refuses the mount and it is not mounted.
+fn resolve_password(
+    machine: &UnmanagedMachine,
+    source: &str,
+    mount: &mut ClientMount,
+    node_address: Ipv4Addr,
+    exports: &[ExportRule],
+    remarks: &mut AdoptionRemarks,
+) -> bool {
+    let mounted = machine.mounts.mounted_at(&mount.path).is_some_and(|m| m.is_moosefs());
+    let mut passwords: Vec<Option<&Secret>> = exports
+        .iter()
+        .filter(|e| export::allows_mount(e, node_address, &mount.folder))
+        .map(|e| e.password.as_ref())
+        .collect();
+
+    // A client that presents a password gets the rights of that export (`exports_check` in
+    // mfsmaster/exports.c), not those of an export without one.
+    let is_hidden_password =
+        |option: &String| option.starts_with("mfsmd5pass=") || option.starts_with("mfspassfile=");
+    if mount.password.is_some() {
+        mount.options.retain(|option| !is_hidden_password(option));
+    }
+    if mounted
+        && mount.options.iter().any(is_hidden_password)
+        && passwords.iter().any(Option::is_some)
+    {
+        passwords.retain(Option::is_some);
+    }
+
+    let allowed =
+        passwords.iter().any(|password| password.is_none() || *password == mount.password.as_ref());
+
+    // A mount that is active got its password from elsewhere. For any other refused mount,
+    // `mfsctl provision` would fail every time.
+    if !allowed && !mounted {
+        let description = format!(
+            "{source} has {}, which the master refuses and which is not mounted",
+            mount.path
+        );
+        let advice = "the mount is left unchanged: mfsexports.cfg has another password for it, \
+                      or does not export the directory";
+        remarks.add_for_machine(RemarkSeverity::Change, machine, description, advice);
+        return false;
+    }
+
+    // Without the password, the new line in fstab would fail at the next boot.
+    match passwords.as_slice() {
+        [Some(sole_password), others @ ..]
+            if !allowed && others.iter().all(|other| *other == Some(*sole_password)) =>
+        {
+            mount.password = Some((*sole_password).clone());
+            mount.options.retain(|option| !is_hidden_password(option));
+        }
+        [_, ..] if !allowed => {
+            let description =
+                format!("{source} mounts {} with a password that mfsctl cannot read", mount.path);
             remarks.add_for_machine(
                 RemarkSeverity::Blocker,
                 machine,
                 description,
-                "mount it from the virtual IP: it would hang after a failover or switchover",
-            );
-        } else if discovered.master.parse::<Ipv4Addr>().is_ok() {
-            let description = format!("{source} mounts {} by address", discovered.mount.path);
-            remarks.add_for_machine(
-                RemarkSeverity::Change,
-                machine,
-                description,
-                "it stays mounted; its line in /etc/fstab gets the name",
+                "add the password to /etc/fstab with mfspassword=: the next boot needs it",
             );
         }
-
-        if source != FSTAB {
-            let description = format!("{} is mounted by {source}", discovered.mount.path);
-            remarks.add_for_machine(
-                RemarkSeverity::Change,
-                machine,
-                description,
-                "the mount is added to /etc/fstab for the next boot; remove it from other scripts",
-            );
-        }
-
-        let form = discovered.mount.form;
-        discovered.mount.options.retain(|option| {
-            match mount_option::check_mount_option(option, form) {
-                Ok(()) => true,
-                Err(fault) => {
-                    remarks.add_for_machine(
-                        RemarkSeverity::Change,
-                        machine,
-                        format!("{}: {}", discovered.mount.path, fault.message),
-                        "the option is left out",
-                    );
-                    false
-                }
-            }
-        });
-        all.push(discovered);
+        _ => {}
     }
-    all.into_iter().map(|discovered| discovered.mount).collect()
+    true
+}
+
+/// Adds remarks about how adoption changes a mount, and a blocker if it bypasses the virtual IP.
+fn note_mount_changes(
+    machine: &UnmanagedMachine,
+    source: &str,
+    discovered: &DiscoveredMount,
+    vip: Ipv4Addr,
+    remarks: &mut AdoptionRemarks,
+) {
+    if resolve_host(machine, &discovered.master).is_some_and(|address| address != vip) {
+        let description = format!(
+            "{source} mounts {} from {}, not from the virtual IP",
+            discovered.mount.path, discovered.master
+        );
+        remarks.add_for_machine(
+            RemarkSeverity::Blocker,
+            machine,
+            description,
+            "mount it from the virtual IP: it would hang after a failover or switchover",
+        );
+    } else if discovered.master.parse::<Ipv4Addr>().is_ok() {
+        let description = format!("{source} mounts {} by address", discovered.mount.path);
+        remarks.add_for_machine(
+            RemarkSeverity::Change,
+            machine,
+            description,
+            "it stays mounted; its line in /etc/fstab gets the name",
+        );
+    }
+
+    if source != FSTAB {
+        let description = format!("{} is mounted by {source}", discovered.mount.path);
+        remarks.add_for_machine(
+            RemarkSeverity::Change,
+            machine,
+            description,
+            "the mount is added to /etc/fstab for the next boot; remove it from other scripts",
+        );
+    }
+}
+
+/// Removes the options that an inventory does not accept, with a remark for each.
+fn drop_invalid_options(
+    machine: &UnmanagedMachine,
+    mount: &mut ClientMount,
+    remarks: &mut AdoptionRemarks,
+) {
+    let form = mount.form;
+    mount.options.retain(|option| match mount_option::check_mount_option(option, form) {
+        Ok(()) => true,
+        Err(fault) => {
+            remarks.add_for_machine(
+                RemarkSeverity::Change,
+                machine,
+                format!("{}: {}", mount.path, fault.message),
+                "the option is left out",
+            );
+            false
+        }
+    });
 }
 
 /// Returns why a mount does not belong in the inventory.
@@ -199,13 +228,7 @@ fn check_trash_mounts(
     {
         let host =
             mount.source.trim_start_matches("mfsmeta#").split(':').next().unwrap_or_default();
-        let address = machine
-            .discovery
-            .names
-            .get(host)
-            .copied()
-            .or_else(|| host.parse().ok())
-            .filter(|address| *address != vip);
+        let address = resolve_host(machine, host).filter(|address| *address != vip);
 
         if masters.iter().any(|master| {
             master.name() == host

@@ -29,26 +29,52 @@ pub struct UnmanagedMasterPair<'a> {
 /// Fails with advice for the operator unless there are exactly two masters with internal DRBD
 /// metadata on logical volumes of the same name.
 pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMasterPair<'_>, String> {
+    let active = find_active_master(machines)?;
+    let resource = find_drbd_resource(active)?;
+
+    let other = resource
+        .hosts
+        .iter()
+        .find(|h| h.name != active.name())
+        .map(|h| h.name.as_str())
+        .unwrap_or_default();
+    let standby = machines.iter().find(|m| m.name() == other);
+    let standby = standby.ok_or_else(|| {
+        format!("the DRBD peer {other:?} is not among the machines that you named: name it too")
+    })?;
+    let device = resource
+        .device
+        .clone()
+        .ok_or_else(|| format!("the DRBD resource {} names no device", resource.name))?;
+
+    let volume = find_backing_volume(&resource, active, standby)?;
+    Ok(UnmanagedMasterPair { active, standby, resource, device, volume })
+}
+
+/// Returns the machine on which mfsmaster runs. Fails unless there is exactly one.
+fn find_active_master(machines: &[UnmanagedMachine]) -> Result<&UnmanagedMachine, String> {
     let running: Vec<&UnmanagedMachine> =
         machines.iter().filter(|m| m.daemon("mfsmaster").is_some()).collect();
-    let active = match running.as_slice() {
-        [one] => *one,
+    match running.as_slice() {
+        [one] => Ok(*one),
         [] => {
-            return Err(
-                "mfsmaster runs on none of these machines: name both masters, and start the one \
+            Err("mfsmaster runs on none of these machines: name both masters, and start the one \
                  that has the volume"
-                    .to_owned(),
-            );
+                .to_owned())
         }
         several => {
             let names: Vec<&str> = several.iter().map(|m| m.name()).collect();
-            return Err(format!(
+            Err(format!(
                 "mfsmaster runs on {}: stop the one that clients do not use",
                 names.join(" and ")
-            ));
+            ))
         }
-    };
+    }
+}
 
+/// Returns the active master's DRBD resource, preferring one that is mounted. Fails if there is
+/// none, or if it has more than two machines.
+fn find_drbd_resource(active: &UnmanagedMachine) -> Result<DrbdResourceConfig, String> {
     let resources = ha_config::parse_drbd_resources(&drbd_config_text(active));
     let includes_active = |r: &&DrbdResourceConfig| r.hosts.iter().any(|h| h.name == active.name());
     let is_mounted = |r: &&DrbdResourceConfig| {
@@ -75,22 +101,16 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
             names.join(", ")
         ));
     }
+    Ok(resource.clone())
+}
 
-    let other = resource
-        .hosts
-        .iter()
-        .find(|h| h.name != active.name())
-        .map(|h| h.name.as_str())
-        .unwrap_or_default();
-    let standby = machines.iter().find(|m| m.name() == other);
-    let standby = standby.ok_or_else(|| {
-        format!("the DRBD peer {other:?} is not among the machines that you named: name it too")
-    })?;
-    let device = resource
-        .device
-        .clone()
-        .ok_or_else(|| format!("the DRBD resource {} names no device", resource.name))?;
-
+/// Returns the volume group and logical volume under `resource`. Fails unless they have the same
+/// names on both masters and hold the DRBD metadata too.
+fn find_backing_volume(
+    resource: &DrbdResourceConfig,
+    active: &UnmanagedMachine,
+    standby: &UnmanagedMachine,
+) -> Result<(String, String), String> {
     if let Some(meta_disk) = resource
         .hosts
         .iter()
@@ -115,13 +135,7 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
     let volumes = [active, standby].map(|m| ha_config::parse_lv_path(backing_disk(m.name())));
 
     match volumes {
-        [Some(one), Some(two)] if one == two => Ok(UnmanagedMasterPair {
-            active,
-            standby,
-            resource: resource.clone(),
-            device,
-            volume: one,
-        }),
+        [Some(one), Some(two)] if one == two => Ok(one),
         [Some(one), Some(two)] => Err(format!(
             "the volumes under DRBD have different names ({}/{} and {}/{}): rename one with \
              lvrename",

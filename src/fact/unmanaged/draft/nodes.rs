@@ -1,0 +1,207 @@
+//! Drafts the nodes of the inventory. The entry point is [`draft_nodes`].
+
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+
+use super::DraftNode;
+use super::chunkserver::draft_chunkserver;
+use super::master::MasterConfig;
+use super::settings::{read_daemon_settings, select_inventory_settings};
+use crate::fact::network::InterfaceAddress;
+use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
+use crate::fact::unmanaged::roles::{self, UnmanagedMasterPair};
+use crate::fact::unmanaged::{UnmanagedMachine, mounts};
+use crate::inventory::daemon::MooseFsDaemon;
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{DaemonSettings, NodeRole};
+
+/// What is known about the cluster before its nodes are drafted.
+pub struct ClusterOutline<'a> {
+    pub pair: &'a UnmanagedMasterPair<'a>,
+    pub vip: Ipv4Addr,
+    /// The prefix length of the masters' network.
+    pub prefix: u8,
+    pub master: &'a MasterConfig,
+}
+
+impl ClusterOutline<'_> {
+    fn is_master(&self, machine: &UnmanagedMachine) -> bool {
+        std::ptr::eq(machine, self.pair.active) || std::ptr::eq(machine, self.pair.standby)
+    }
+}
+
+/// Returns a node for each machine with a MooseFS component, and adds remarks about the machines.
+/// Fails if a node has no usable address.
+pub fn draft_nodes(
+    machines: &[UnmanagedMachine],
+    cluster: &ClusterOutline,
+    remarks: &mut AdoptionRemarks,
+) -> Result<Vec<DraftNode>, String> {
+    let mut nodes = Vec::new();
+    for (machine, name) in machines.iter().zip(roles::choose_node_names(machines)) {
+        nodes.extend(draft_node(machine, name, cluster, remarks)?);
+    }
+
+    // The active master comes first, which makes it the preferred one.
+    nodes.sort_by_key(|node| {
+        (
+            node.name != cluster.pair.active.name(),
+            !node.roles.contains(&NodeRole::Master),
+            !node.roles.contains(&NodeRole::Chunkserver),
+        )
+    });
+    Ok(nodes)
+}
+
+/// Drafts one node. Returns `None` for a machine without a MooseFS component.
+fn draft_node(
+    machine: &UnmanagedMachine,
+    name: String,
+    cluster: &ClusterOutline,
+    remarks: &mut AdoptionRemarks,
+) -> Result<Option<DraftNode>, String> {
+    let is_master = cluster.is_master(machine);
+    let roles = roles::detect_roles(machine, is_master);
+    if roles.is_empty() {
+        remarks.add_for_machine(
+            RemarkSeverity::Change,
+            machine,
+            "no MooseFS component was found",
+            "the machine is left out of the inventory",
+        );
+        return Ok(None);
+    }
+
+    if is_master && name != machine.name() {
+        let advice = "change the name in DRBD's configuration on both masters, then on this \
+                      node with `hostnamectl set-hostname`: use letters, digits and hyphens";
+        remarks.add_for_machine(
+            RemarkSeverity::Blocker,
+            machine,
+            "the host name is not valid in an inventory, and DRBD needs both names to match",
+            advice,
+        );
+    }
+
+    let address = choose_address(machine, &name, cluster)?;
+    if is_master {
+        note_replication_address_change(machine, address, cluster.pair, remarks);
+    }
+
+    let mut node = DraftNode {
+        name,
+        address,
+        roles,
+        ssh: machine
+            .ssh
+            .iter()
+            .filter(|key| **key != format!("host: {address}"))
+            .cloned()
+            .collect(),
+        storage: if is_master {
+            roles::storage_entries(machine, &cluster.pair.volume.0)
+        } else {
+            Vec::new()
+        },
+        disks: Vec::new(),
+        mounts: Vec::new(),
+        chunkserver: DaemonSettings::new(),
+        metalogger: DaemonSettings::new(),
+    };
+    add_role_configuration(machine, cluster, &mut node, remarks);
+    Ok(Some(node))
+}
+
+/// Returns the machine's own address in the network of `vip`.
+pub fn address_in_vip_network(
+    machine: &UnmanagedMachine,
+    vip: Ipv4Addr,
+) -> Option<&InterfaceAddress> {
+    machine.network.addresses.iter().find(|own| {
+        own.address != vip
+            && Ipv4Net::new(own.address, own.prefix).is_ok_and(|network| network.contains(&vip))
+    })
+}
+
+/// Returns the address that the node `name` gets in the inventory.
+fn choose_address(
+    machine: &UnmanagedMachine,
+    name: &str,
+    cluster: &ClusterOutline,
+) -> Result<Ipv4Addr, String> {
+    let ClusterOutline { vip, prefix, .. } = *cluster;
+    if let Some(own) = address_in_vip_network(machine, vip) {
+        return Ok(own.address);
+    }
+
+    let problem = format!("{name} has no address in the network of {vip}/{prefix}");
+    if cluster.is_master(machine) {
+        return Err(problem);
+    }
+
+    // Nodes other than the masters may be behind a router.
+    let given_address = machine
+        .ssh_host()
+        .parse::<Ipv4Addr>()
+        .ok()
+        .filter(|address| machine.network.has_address(*address));
+    given_address
+        .or(machine.location.ssh_address)
+        .ok_or_else(|| format!("{problem}: specify the machine by its address, not by a name"))
+}
+
+/// Adds a remark if DRBD on this master replicates over another address than `address`.
+fn note_replication_address_change(
+    machine: &UnmanagedMachine,
+    address: Ipv4Addr,
+    pair: &UnmanagedMasterPair,
+    remarks: &mut AdoptionRemarks,
+) {
+    let replication_address =
+        pair.resource.hosts.iter().find(|h| h.name == machine.name()).and_then(|h| h.address);
+    if let Some((other, _)) = replication_address.filter(|(other, _)| *other != address) {
+        let advice = format!("DRBD will use {address}: mfsctl supports one address per node");
+        remarks.add_for_machine(
+            RemarkSeverity::Change,
+            machine,
+            format!("DRBD replicates over {other}"),
+            advice,
+        );
+    }
+}
+
+/// Fills in the settings, disks and mounts that belong to the roles of `node`.
+fn add_role_configuration(
+    machine: &UnmanagedMachine,
+    cluster: &ClusterOutline,
+    node: &mut DraftNode,
+    remarks: &mut AdoptionRemarks,
+) {
+    let ClusterOutline { pair, vip, master, .. } = *cluster;
+    if node.roles.contains(&NodeRole::Metalogger) {
+        let configured =
+            read_daemon_settings(machine, "mfsmetalogger", moosefs_layout::METALOGGER_CFG, remarks);
+        node.metalogger = select_inventory_settings(
+            MooseFsDaemon::Metalogger,
+            master.version,
+            machine,
+            &configured,
+            remarks,
+        );
+    }
+
+    if node.roles.contains(&NodeRole::Chunkserver) {
+        draft_chunkserver(machine, vip, master, node, remarks);
+    }
+
+    if node.roles.contains(&NodeRole::Client) {
+        node.mounts = mounts::draft_mounts(
+            machine,
+            vip,
+            [pair.active, pair.standby],
+            (node.address, master.exports.as_slice()),
+            remarks,
+        );
+    }
+}
