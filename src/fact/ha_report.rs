@@ -365,38 +365,10 @@ pub fn parse_votes(output: &str) -> Result<BTreeMap<Ipv4Addr, WitnessVoteState>,
 
 /// Parses the `key=value` lines that `mfs-ha report` prints. Fails if a required key is missing.
 pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
-    let mut keys: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut votes = BTreeMap::new();
-    let mut were_queried = true;
-    let mut obstacles = Vec::new();
-    let mut codes = MessageCodes::default();
-    for line in output.lines().filter(|l| !l.is_empty()) {
-        let (key, value) =
-            line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
-        match (key, value) {
-            ("vote", value) => {
-                let (address, holder) = value.split_once(' ').unwrap_or((value, "?"));
-                let address = address
-                    .parse()
-                    .map_err(|_| FactError::new(NAME, "a witness' address", line))?;
-                let vote = match holder {
-                    "?" => WitnessVoteState::Silent,
-                    "-" => WitnessVoteState::Free,
-                    holder => WitnessVoteState::Held(holder.to_owned()),
-                };
-                votes.insert(address, vote);
-            }
-            ("votes", "busy") => were_queried = false,
-            ("lacks", value) => obstacles.push(value),
-            ("code", value) => codes.add_lines(value),
-            (key, value) => {
-                keys.insert(key, value);
-            }
-        }
-    }
-
+    let ReportLines { keys, votes, obstacles, codes } = group_report_lines(output)?;
     let obstacles =
         obstacles.into_iter().filter_map(|line| PromotionObstacle::parse(line, &codes)).collect();
+
     let required = |key: &str| {
         keys.get(key)
             .map(|v| (*v).to_owned())
@@ -451,7 +423,7 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
             .get("ready_age")
             .and_then(|age| age.parse().ok())
             .map(|age| StandbyReadiness { age, obstacles }),
-        votes: were_queried.then_some(votes),
+        votes,
         rolled_back: match keys.get("rolled_back").copied() {
             None | Some("no") => None,
             Some(extent) => Some(
@@ -468,6 +440,51 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
             ),
         },
     })
+}
+
+/// The lines of a report, grouped by kind.
+struct ReportLines<'a> {
+    /// The values of the keys that occur once.
+    keys: BTreeMap<&'a str, &'a str>,
+    /// `None` if the witnesses were not queried.
+    votes: Option<BTreeMap<Ipv4Addr, WitnessVoteState>>,
+    obstacles: Vec<&'a str>,
+    codes: MessageCodes,
+}
+
+/// Groups the `key=value` lines of a report. Fails on any other line that is not empty.
+fn group_report_lines(output: &str) -> Result<ReportLines<'_>, FactError> {
+    let mut keys: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut votes = BTreeMap::new();
+    let mut were_queried = true;
+    let mut obstacles = Vec::new();
+    let mut codes = MessageCodes::default();
+    for line in output.lines().filter(|l| !l.is_empty()) {
+        let (key, value) =
+            line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
+        match (key, value) {
+            ("vote", value) => {
+                let (address, holder) = value.split_once(' ').unwrap_or((value, "?"));
+                let address = address
+                    .parse()
+                    .map_err(|_| FactError::new(NAME, "a witness' address", line))?;
+                let vote = match holder {
+                    "?" => WitnessVoteState::Silent,
+                    "-" => WitnessVoteState::Free,
+                    holder => WitnessVoteState::Held(holder.to_owned()),
+                };
+                votes.insert(address, vote);
+            }
+            ("votes", "busy") => were_queried = false,
+            ("lacks", value) => obstacles.push(value),
+            ("code", value) => codes.add_lines(value),
+            (key, value) => {
+                keys.insert(key, value);
+            }
+        }
+    }
+
+    Ok(ReportLines { keys, votes: were_queried.then_some(votes), obstacles, codes })
 }
 
 /// Parses lists of addresses such as `10.0.0.1 10.0.0.2;10.0.0.1`. Empty lists, written as `none`,

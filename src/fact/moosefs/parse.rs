@@ -56,16 +56,7 @@ pub fn parse_moosefs_facts(
 
     let headers = parse_metadata_headers(lines("headers"))?;
     add_stat_lines(cluster, node, lines("stat"), &mut facts)?;
-    for (path, header) in headers {
-        let (dir, name) = path.rsplit_once('/').ok_or_else(|| parse_error("a path", &path))?;
-        if name.contains("_ml") {
-            facts.metalogger.headers.insert(name.to_owned(), header);
-        } else if dir == cluster.data_path() {
-            facts.data.headers.insert(name.to_owned(), header);
-        } else {
-            facts.default_dir_headers.insert(path.clone(), header);
-        }
-    }
+    add_metadata_headers(cluster, headers, &mut facts)?;
 
     facts.metalogger_last_change = lines("last")
         .iter()
@@ -76,7 +67,40 @@ pub fn parse_moosefs_facts(
         let (path, space) = parse_space_line(line)?;
         facts.disks.entry(path).or_default().space = Some(space);
     }
-    for line in lines("contents") {
+    add_disk_contents(lines("contents"), &mut facts)?;
+    add_mount_space(lines("answers"), &mut facts)?;
+
+    facts.tenants = parse_tenant_dirs(lines("tenants"), &facts)?;
+    if let (Some(tenant_dirs), Some(mount)) = (&mut facts.tenants, lines("tenants").first()) {
+        add_tenant_settings(mount, &lines, tenant_dirs);
+    }
+
+    facts.disks.retain(|_, disk| !disk.owner.is_empty());
+    Ok(facts)
+}
+
+/// Adds each header to the facts of the directory that holds its file.
+fn add_metadata_headers(
+    cluster: &Cluster,
+    headers: Vec<(String, MetadataHeader)>,
+    facts: &mut MooseFsFacts,
+) -> Result<(), FactError> {
+    for (path, header) in headers {
+        let (dir, name) = path.rsplit_once('/').ok_or_else(|| parse_error("a path", &path))?;
+        if name.contains("_ml") {
+            facts.metalogger.headers.insert(name.to_owned(), header);
+        } else if dir == cluster.data_path() {
+            facts.data.headers.insert(name.to_owned(), header);
+        } else {
+            facts.default_dir_headers.insert(path.clone(), header);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the section `contents`, which describes what the chunk directories hold.
+fn add_disk_contents(lines: &[&str], facts: &mut MooseFsFacts) -> Result<(), FactError> {
+    for line in lines {
         match line.splitn(3, '|').collect::<Vec<_>>()[..] {
             ["used", path] => facts.disks.entry(path.to_owned()).or_default().used = true,
             ["sync", path, state] => {
@@ -91,8 +115,12 @@ pub fn parse_moosefs_facts(
             _ => return Err(parse_error("the contents of a directory", line)),
         }
     }
+    Ok(())
+}
 
-    for line in lines("answers") {
+/// Adds the section `answers`: the space of each client mount, or `None` if it does not respond.
+fn add_mount_space(lines: &[&str], facts: &mut MooseFsFacts) -> Result<(), FactError> {
+    for line in lines {
         if let Some(path) = line.strip_prefix("no answer|") {
             facts.mount_space.insert(path.to_owned(), None);
         } else {
@@ -100,14 +128,7 @@ pub fn parse_moosefs_facts(
             facts.mount_space.insert(path, Some(space));
         }
     }
-
-    facts.tenants = parse_tenant_dirs(lines("tenants"), &facts)?;
-    if let (Some(tenant_dirs), Some(mount)) = (&mut facts.tenants, lines("tenants").first()) {
-        add_tenant_settings(mount, &lines, tenant_dirs);
-    }
-
-    facts.disks.retain(|_, disk| !disk.owner.is_empty());
-    Ok(facts)
+    Ok(())
 }
 
 /// Parses a line of `/proc/PID/stat`. The process's age is computed from `uptime` and field 22, its
