@@ -3,55 +3,24 @@
 //! points are [`block_device_probe`] and [`parse_block_devices`].
 
 mod lvm;
+mod probe;
 
 use std::collections::BTreeMap;
 
 use lvm::add_lvm_line;
 pub use lvm::{LogicalVolume, PhysicalVolume, VolumeGroup};
-use remote::shell;
+pub use probe::{
+    DEVICE_CHECKS, READ_ENDS_FUNCTION, block_device_probe, block_device_probe_inspecting,
+};
 
-use super::drbd::IS_DRBD9_FUNCTION;
-use super::mount::BOUNDED_FUNCTION;
-use super::{FactError, ShellProbe};
+use super::FactError;
 
 const NAME: &str = "block";
-/// Timeout for all disks together. Reading a disk that is busy with a hundred chunks takes a while.
-const PROBE_TIMEOUT_SECS: u32 = 40;
 /// The probe's whole output after a timeout.
 const TIMEOUT_OUTPUT: &str = "a disk hangs";
 
 /// Type of a GPT partition for Linux LVM (UEFI partition type registered for it).
 pub const GPT_LVM: &str = "e6d6d379-f507-44c2-a23c-238f2a3df928";
-
-/// Shell function `read_ends DEVICE`, which fails if the first or last 4 MiB of the device cannot
-/// be read. `blkid` and `wipefs` look for signatures there, stop at the first error, and then
-/// report that there are none (libblkid's probe.c, `read_buffer`).
-pub const READ_ENDS_FUNCTION: &str = r#"read_ends() {
-  bytes=$(blockdev --getsize64 "$1") && dd if="$1" of=/dev/null bs=1048576 count=4 || return
-  [ "$bytes" -lt 4194304 ] || dd if="$1" of=/dev/null bs=1048576 skip=$((bytes / 1048576 - 4))
-} 2>/dev/null
-"#;
-
-/// Shell functions that check a device for users and for data, before it is formatted.
-pub const DEVICE_CHECKS: &str = include_str!("../../playbooks/files/block-device.sh");
-
-/// Shell function `inspect DEVICE`, which prints `DEVICE user|data|unreadable TEXT` for a device
-/// that is not known to be in use. DRBD's device and its backing volume are not opened exclusively,
-/// because that could make a mount or an attach fail. Needs [`DEVICE_CHECKS`] and
-/// [`IS_DRBD9_FUNCTION`].
-const INSPECT_FUNCTION: &str = r#"inspect() {
-  case $1 in
-    /dev/drbd*) ! grep -q "^$1 " /proc/mounts || return ;;
-    *) held=$(is_mounted_or_held "$1"); case $? in 0) return ;; 2) echo "$1 user $held" ;; esac ;;
-  esac
-  signature=$(blkid -p -o value -s TYPE -s PTTYPE "$1" 2>&1) node=$(readlink -f "$1")
-  if grep -qs '^LVM-' "/sys/class/block/${node##*/}/dm/uuid" && { [ "$signature" = drbd ] || is_nine "$1"; }; then return; fi
-  case $1 in /dev/drbd*) ;; *) list_users "$1" 3 | while read -r user; do echo "$1 user $user"; done ;; esac
-  [ -z "$signature" ] || return
-  data=$(find_foreign_data "$1") || echo "$1 unreadable read errors"
-  [ -z "$data" ] || echo "$1 data $data"
-}
-"#;
 
 /// A block device, as one line of `lsblk -P -b` describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -215,127 +184,6 @@ impl BlockDeviceFacts {
     }
 }
 
-/// Builds the probe that scans `devices` (disks, partitions, volumes), and lists LVM's objects if
-/// `include_lvm` is set. With no devices and no LVM, the probe does nothing.
-///
-/// `blkid -p` and `wipefs` read the devices directly, because the caches of udev and blkid may be
-/// stale or absent. On a disk that hangs, neither they nor LVM return, LVM not even after SIGKILL.
-/// The probe does not wait for them, so the rest of the survey still arrives.
-///
-/// Each device is also checked for users and sampled for data, because it may be about to be
-/// formatted.
-pub fn block_device_probe(devices: &[String], include_lvm: bool) -> ShellProbe {
-    block_device_probe_inspecting(devices, devices, include_lvm)
-}
-
-/// Builds the same probe as [`block_device_probe`], but checks only the devices in `inspected` for
-/// users and data.
-pub fn block_device_probe_inspecting(
-    devices: &[String],
-    inspected: &[String],
-    include_lvm: bool,
-) -> ShellProbe {
-    let mut script = String::new();
-    if !devices.is_empty() {
-        script += "lsblk -P -b -o NAME,KNAME,PKNAME,TYPE,SIZE,RO,MOUNTPOINT 2>/dev/null\n";
-        // lsblk 2.34 and 2.35 list a device that spans several others only under the first of them.
-        script += "for s in /sys/class/block/*/slaves/*; do\n\
-                   [ -e \"$s\" ] || continue\n\
-                   k=${s#/sys/class/block/}\n\
-                   echo \"on ${k%%/*} ${s##*/}\"\n\
-                   done\n";
-        script += READ_ENDS_FUNCTION;
-
-        // blkid and wipefs of Enterprise Linux 7 are older than Ceph's BlueStore.
-        script += "probe() {\n\
-                   echo \"$1 $2\"\n\
-                   blkid -p -o export \"$2\" 2>&1; s=$?; echo \"status $s\"\n\
-                   [ \"$1\" = volume ] || [ $s -eq 0 ] || wipefs -p \"$2\" 2>/dev/null || echo \
-                   'blkid: wipefs failed'\n\
-                   [ \"$1\" != volume ] && [ $s -eq 2 ] || return 0\n\
-                   read_ends \"$2\" || echo 'blkid: read errors at its beginning or end'\n\
-                   ! dd if=\"$2\" bs=512 count=1 2>/dev/null | grep -qa '^bluestore block device' \
-                   || echo '0x0,,,ceph_bluestore'\n\
-                   }\n";
-
-        // Identifiers that different disks may share are left out: tgtd's own, and those of VMware
-        // and Hyper-V disks, which their copies keep.
-        script += &format!(
-            "for d in {}; do\n\
-             [ -b \"$d\" ] || continue\n\
-             r=$d; [ ! -L \"$d\" ] || r=$(readlink -f \"$d\")\n\
-             y=/sys/class/block/${{r##*/}}\n\
-             echo \"@ $d\"\n\
-             u=; [ ! -r \"$y/dm/uuid\" ] || read -r u <\"$y/dm/uuid\"\n\
-             case $r,$u in /dev/drbd*|*,LVM-*) probe volume \"$r\"; continue ;; esac\n\
-             probe disk \"$r\"\n\
-             read -r n <\"$y/size\" && echo \"place 0 $n\"\n\
-             [ ! -r \"$y/device/wwid\" ] || read -r u 2>/dev/null <\"$y/device/wwid\"\n\
-             case $u in mpath-3*) u=naa.${{u#mpath-3}} ;; esac\n\
-             case $u in naa.60000000* | naa.6000c29* | naa.60022480*) ;; naa.6*) echo \"wwid $u\" \
-             ;; esac\n\
-             [ ! -r \"$y/queue/logical_block_size\" ] || {{ read -r u \
-             <\"$y/queue/logical_block_size\" && echo \"sector $u\"; }}\n\
-             if [ $s -eq 2 ] && [ \"$n\" -ge 16384 ]; then\n\
-             b=$(blkid -p -O 1048576 -S $(((n / 2048 - 2) * 1048576)) -o value -s TYPE \"$r\" \
-             2>/dev/null)\n\
-             [ -z \"$b\" ] || echo \"buried $b\"\n\
-             fi\n\
-             for p in \"$y\"/*/partition; do\n\
-             [ -e \"$p\" ] || continue\n\
-             p=${{p%/partition}}\n\
-             probe part \"/dev/${{p##*/}}\"\n\
-             while IFS='=' read -r k v; do [ \"$k\" != PARTNAME ] || echo \"name $v\"; done \
-             <\"$p/uevent\"\n\
-             read -r b <\"$p/start\" && read -r n <\"$p/size\" && echo \"place $b $n\"\n\
-             done\n\
-             done\n",
-            shell::shell_join(devices)
-        );
-    }
-
-    if !inspected.is_empty() {
-        // In parallel, because each hard disk needs half a second. The pipe keeps the lines whole.
-        let list = shell::shell_join(inspected);
-        script += &format!("{DEVICE_CHECKS}{IS_DRBD9_FUNCTION}{INSPECT_FUNCTION}echo '@ use'\n");
-        script += &format!(
-            "for d in {list}; do if [ -b \"$d\" ]; then inspect \"$d\" & fi; done 2>/dev/null | \
-             cat\n"
-        );
-    }
-
-    if include_lvm {
-        // LVM may name a device by a link to it, whereas scans have links resolved. Of a RAID, thin
-        // or cached volume, `pvs` lists only the hidden parts, in brackets.
-        script += "if command -v pvs >/dev/null 2>&1; then\n\
-                   echo '@ lvm'\n\
-                   set -- --noheadings --separator '|' --units b --nosuffix -o\n\
-                   lvm=$(pvs \"$@\" \
-                   pv_name,vg_name,vg_attr,vg_free,vg_extent_size,lv_name,lv_size,lv_attr \
-                   2>/dev/null) || echo failed\n\
-                   while read -r line; do\n\
-                   pv=${line%%|*}\n\
-                   case $pv in /dev/*) pv=$(readlink -f \"$pv\") ;; '') continue ;; esac\n\
-                   printf '%s\\n' \"$pv|${line#*|}\"\n\
-                   done <<END\n\
-                   $lvm\n\
-                   END\n\
-                   case $lvm in *'|['*) lvs \"$@\" vg_name,lv_name,lv_size,lv_attr 2>/dev/null || \
-                   echo failed ;; esac\n\
-                   fi\n";
-    }
-
-    if !script.is_empty() {
-        // dash's built-in `echo` interprets backslashes, which names may contain.
-        let all = shell::shell_quote(&format!("echo() {{ printf '%s\\n' \"$*\"; }}\n{script}:\n"));
-        script = format!(
-            "{BOUNDED_FUNCTION}if said=$(bounded {PROBE_TIMEOUT_SECS} sh -c {all}); then printf \
-             '%s\\n' \"$said\"; else echo '{TIMEOUT_OUTPUT}'; fi\n"
-        );
-    }
-    ShellProbe { name: NAME.to_owned(), script: script + ":\n" }
-}
-
 /// Parses the output of [`block_device_probe`].
 pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> {
     if output.trim() == TIMEOUT_OUTPUT {
@@ -382,7 +230,7 @@ pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> 
     Ok(blocks)
 }
 
-/// Adds a line printed by [`INSPECT_FUNCTION`] to the scan of its device. Returns `None` if the
+/// Adds a line printed by `probe/inspect.sh` to the scan of its device. Returns `None` if the
 /// line is malformed.
 fn add_inspection(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     let (device, rest) = line.split_once(' ')?;

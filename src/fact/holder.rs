@@ -14,6 +14,7 @@ use super::mount::unescape_octal;
 use super::{FactError, ShellProbe, split_sections};
 
 const NAME: &str = "holders";
+const SCRIPT: &str = include_str!("holder/probe.sh");
 /// Timeout for reading the maps or names of processes. A process that hangs in a page fault can
 /// block such a read.
 const PROC_READ_TIMEOUT_SECS: u32 = 10;
@@ -87,7 +88,11 @@ pub type HoldersByMount = BTreeMap<String, Vec<MountHolder>>;
 
 /// Builds the probe that finds everything that keeps these mount points busy.
 pub fn holder_probe(mount_points: &[String]) -> ShellProbe {
-    let tests: Vec<String> = mount_points
+    if mount_points.is_empty() {
+        return ShellProbe { name: NAME.to_owned(), script: ":".to_owned() };
+    }
+
+    let link_tests: Vec<String> = mount_points
         .iter()
         .map(|p| {
             let glob = escape_glob(p);
@@ -99,37 +104,12 @@ pub fn holder_probe(mount_points: &[String]) -> ShellProbe {
         })
         .collect();
 
-    let needles: Vec<String> = mount_points
-        .iter()
-        .map(|p| format!("-e {}", shell::shell_quote(&format!(" {p}/"))))
-        .collect();
-    if mount_points.is_empty() {
-        return ShellProbe { name: NAME.to_owned(), script: ":".to_owned() };
-    }
+    let map_patterns: Vec<String> = mount_points.iter().map(|path| format!(" {path}/")).collect();
 
     let script = format!(
-        "links=$(find /proc/[0-9]*/cwd /proc/[0-9]*/root /proc/[0-9]*/exe /proc/[0-9]*/fd \
-         -maxdepth 1 -type l \\( {tests} \\) -printf '%p|%l\\n' 2>/dev/null)\n\
-         maps=$(timeout -k 1 {PROC_READ_TIMEOUT_SECS} grep -sF {needles} /proc/[0-9]*/maps)\n\
-         echo '== links'; printf '%s\\n' \"$links\" \"$maps\"\n\
-         pids=$(printf '%s\\n' \"$links\" \"$maps\" | sed -n 's|^/proc/\\([0-9][0-9]*\\)/.*|\\1|p' \
-         | sort -u)\n\
-         set --; for p in $pids; do set -- \"$@\" \"/proc/$p/status\"; done\n\
-         echo '== processes'\n\
-         [ $# -eq 0 ] || {{\n\
-         status=$(timeout -k 1 {PROC_READ_TIMEOUT_SECS} grep -sHE '^(Name|Uid):' \"$@\"); printf \
-         '%s\\n' \"$status\"\n\
-         uids=$(printf '%s\\n' \"$status\" | sed -n 's|.*:Uid:[^0-9]*\\([0-9][0-9]*\\).*|\\1|p' | \
-         sort -u)\n\
-         echo '== users'; timeout -k 1 {PROC_READ_TIMEOUT_SECS} getent passwd $uids\n\
-         }}\n\
-         echo '== loops'; grep -sH '' /sys/block/loop*/loop/backing_file\n\
-         echo '== swaps'; grep -s '^/' /proc/swaps\n\
-         echo '== exports'; grep -s '^/' /proc/fs/nfs/exports\n\
-         echo '== mounts'; cat /proc/mounts\n\
-         :\n",
-        tests = tests.join(" -o "),
-        needles = needles.join(" "),
+        "read_timeout={PROC_READ_TIMEOUT_SECS} map_patterns={}\nset -- {}\n{SCRIPT}",
+        shell::shell_quote(&map_patterns.join("\n")),
+        link_tests.join(" -o "),
     );
     ShellProbe { name: NAME.to_owned(), script }
 }

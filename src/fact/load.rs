@@ -18,25 +18,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The probe's script. Mounts are found by mfsmount's process title,
 /// `mfsmount (mounted on: /mnt/mfs)`. mfsmount answers reads of `.stats` without the master.
-const SCRIPT: &str = r#"echo '== kernel'
-grep -hsE '^(cpu|pswp(in|out) |Tcp|[0-9.]+ [0-9.]+$|[0-9]+ \()|^ *[^ :]+: *[0-9]' /proc/uptime /proc/stat /proc/vmstat /proc/net/snmp /proc/net/netstat /proc/net/dev /proc/[0-9]*/stat
-echo "== virtual"; for link in /sys/devices/virtual/net/*; do echo "${link##*/}"; done
-echo "== stacked"; for link in /sys/class/net/*/lower_*; do link=${link%/*}; echo "${link##*/}"; done
-[ ! -r /run/mfs-ha/group-commit ] || { echo "== group-commit"; cat /run/mfs-ha/group-commit; }
-for c in $(grep -lsx mfsmount /proc/[0-9]*/comm); do
-  d=${c%/comm}
-  read -r title 2>/dev/null <"$d/cmdline"
-  m=${title#*(mounted on: }
-  [ "$m" != "$title" ] || continue
-  m=${m%)*}
-  echo "== mount $m"
-  echo "pid: ${d#/proc/}"
-  grep -hs '^wchar' "$d/io"
-  bounded LIMIT cat "$m/.stats"
-  echo
-done
-:
-"#;
+const SCRIPT: &str = include_str!("load/probe.sh");
 
 /// One sample of a node's cumulative counters since boot.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -93,10 +75,7 @@ pub struct MountLoad {
 pub fn load_probe() -> ShellProbe {
     ShellProbe {
         name: NAME.to_owned(),
-        script: format!(
-            "{BOUNDED_FUNCTION}{}",
-            SCRIPT.replace("LIMIT", &MOUNT_TIMEOUT_SECS.to_string())
-        ),
+        script: format!("{BOUNDED_FUNCTION}mount_timeout={MOUNT_TIMEOUT_SECS}\n{SCRIPT}"),
     }
 }
 

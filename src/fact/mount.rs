@@ -9,6 +9,8 @@ use super::{FactError, ShellProbe};
 use crate::inventory::model::relative_path;
 
 const NAME: &str = "mounts";
+const TABLES_AND_LINKS_SCRIPT: &str = include_str!("mount/tables_and_links.sh");
+const DIRECTORIES_SCRIPT: &str = include_str!("mount/directories.sh");
 
 /// Shell function `bounded SECONDS PROGRAM…`, which prints the output of a program and kills it
 /// after the timeout.
@@ -136,33 +138,7 @@ impl MountFacts {
 /// kernel's table would spell differently.
 pub fn mount_probe(dirs: &[String], paths: &[String]) -> ShellProbe {
     let script = format!(
-        "table=$(cat /proc/mounts); printf '%s\\n' \"$table\"\n\
-         echo ---\n\
-         while read -r line; do printf '%s\\n' \"$line\"; done </proc/swaps\n\
-         echo ---\n\
-         for d in {}; do\n\
-         p='' rest=${{d#/}}/\n\
-         while p=$p/${{rest%%/*}} && [ -n \"$rest\" ]; do\n\
-         rest=${{rest#*/}}\n\
-         case $p in *[!-_./[:alnum:]]*) break ;; esac\n\
-         case $table in *\" $p \"*) break ;; esac\n\
-         if [ -L \"$p\" ]; then echo \">$p\"; break; fi\n\
-         done\n\
-         done\n\
-         for d in {}; do\n\
-         for e in /etc/exports /etc/exports.d/*.exports; do\n\
-         [ -r \"$e\" ] || continue\n\
-         while read -r path _; do case $path in \"$d\" | \"$d/\" | \"\\\"$d\\\"\") echo \"=$e $d\" \
-         ;; esac; done <\"$e\"\n\
-         done\n\
-         [ -d \"$d\" ] || continue\n\
-         printf '@%s\\n' \"$d\"\n\
-         n=0\n\
-         for f in \"$d\"/* \"$d\"/.[!.]* \"$d\"/..?*; do\n\
-         if [ -e \"$f\" ] || [ -L \"$f\" ]; then printf ' %s\\n' \"${{f##*/}}\"; n=$((n + 1)); fi\n\
-         [ $n -lt 10 ] || break\n\
-         done\n\
-         done\n",
+        "set -- {}\n{TABLES_AND_LINKS_SCRIPT}set -- {}\n{DIRECTORIES_SCRIPT}",
         shell::shell_join(&[dirs, paths].concat()),
         shell::shell_join(dirs)
     );

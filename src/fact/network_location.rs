@@ -31,24 +31,7 @@ pub fn network_location_probe() -> ShellProbe {
 ///
 /// A bridge leads outside if one of its ports is a physical device or is built on one, like a VLAN,
 /// bond or tunnel. Such ports have a `DEVTYPE`.
-const SCRIPT: &str = r#"at=${SSH_CONNECTION-} pid=$$
-while [ -z "$at" ] && [ "${pid:-0}" -gt 1 ] && read -r stat <"/proc/$pid/stat"; do
-	at=$(tr '\0' '\n' <"/proc/$pid/environ" | sed -n 's/^SSH_CONNECTION=//p')
-	set -- ${stat##*") "}
-	pid=$2
-done 2>/dev/null
-set -- $at
-echo "reached ${3-}"
-for ports in /sys/class/net/*/brif; do
-	[ -d "$ports" ] || continue
-	for port in "$ports"/*; do
-		port=/sys/class/net/${port##*/}
-		if [ -e "$port/device" ] || grep -qs '^DEVTYPE=' "$port/uevent"; then continue 2; fi
-	done
-	name=${ports%/brif}
-	echo "inner ${name##*/}"
-done
-"#;
+const SCRIPT: &str = include_str!("network_location/probe.sh");
 
 /// Parses the output of [`network_location_probe`].
 pub fn parse_network_location(output: &str) -> Result<NetworkLocation, FactError> {

@@ -9,15 +9,7 @@ use super::{ProbeOutput, ShellProbe};
 /// Prints `idle` only if it could read everything. Any FUSE mount counts, because the type and
 /// source of a MooseFS mount are configurable. A process may exit at any time, so a missing file is
 /// no error.
-const SCRIPT: &str = r#"grep -qs '^mnt_id:' /proc/self/fdinfo/1 || return 0
-mounts=$(grep -shE ' - fuse[ .]' /proc/[0-9]*/mountinfo | cut -d' ' -f1,3 | sort -u)
-[ -n "$mounts" ] || return 0
-patterns=$(printf '%s\n' "$mounts" | while IFS=' :' read -r id major minor; do
-  printf '^mnt_id:[[:space:]]*%s$\n^[^ ]* [^ ]* [^ ]* %02x:%02x \n' "$id" "$major" "$minor"
-done)
-timeout -k 1 10 grep -rqsE -e "$patterns" /proc/[0-9]*/fdinfo /proc/[0-9]*/maps
-case $? in 1 | 2) echo idle ;; esac
-"#;
+const SCRIPT: &str = include_str!("open_files/probe.sh");
 
 /// Builds the probe. It does not access the mounts, which may hang.
 pub fn open_files_probe() -> ShellProbe {

@@ -13,11 +13,8 @@ const NAME: &str = "packages";
 pub const POLICY_MARKER: &str = "# mfsctl: no daemon starts while packages are installed";
 /// Shell that prints the host's apt sources in both formats of sources.list(5), without mfsctl's
 /// own list.
-const APT_SOURCES_SCRIPT: &str = r#"set --
-for f in /etc/apt/sources.list /etc/apt/sources.list.d/*.list /etc/apt/sources.list.d/*.sources; do
-  [ ! -f "$f" ] || [ "${f##*/}" = mfsctl-moosefs.list ] || set -- "$@" "$f"
-done
-awk '$1 ~ /^(deb|URIs:|Suites:|Components:|Enabled:)$/ { gsub("//[^/ ]*@", "//"); sub("[#|].*", ""); print "source|" FILENAME "|" $0 }' "$@" </dev/null"#;
+const APT_SOURCES_SCRIPT: &str = include_str!("package/apt_sources.sh");
+const POLICY_SCRIPT: &str = include_str!("package/policy.sh");
 
 /// Whether /usr/sbin/policy-rc.d exists, and who created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -77,11 +74,8 @@ pub fn package_probe(names: &[String]) -> ShellProbe {
          else\n\
          rpm -q --qf '%{{NAME}}|%{{VERSION}}-%{{RELEASE}}|rpm\\n' gpg-pubkey {names} 2>/dev/null\n\
          fi\n\
-         if [ -e /usr/sbin/policy-rc.d ]; then\n\
-         {{ read -r _; read -r line; }} </usr/sbin/policy-rc.d\n\
-         [ \"$line\" = '{POLICY_MARKER}' ] && echo 'policy|stale' || echo 'policy|foreign'\n\
-         fi\n\
-         :\n"
+         policy_marker='{POLICY_MARKER}'\n\
+         {POLICY_SCRIPT}"
     );
     ShellProbe { name: NAME.to_owned(), script }
 }

@@ -53,31 +53,7 @@ pub type ReachabilityByTarget = BTreeMap<(Ipv4Addr, u16), PortReachability>;
 /// connection for a redirection to `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. The
 /// attempts share one bash and one `timeout`, because starting these programs takes longer than
 /// connecting. `timeout` ends the whole process group, so an attempt that hangs prints no result.
-const SCRIPT: &str = r#"if ! command -v bash >/dev/null 2>&1 || ! command -v timeout >/dev/null 2>&1; then echo 'no tool'; return 0; fi
-try_batch() {
-  limit=$1 unfinished=unknown
-  shift
-  results=$(timeout "$limit" bash -c 'for target; do
-    {
-      message=$(exec 2>&1 3<>"/dev/tcp/${target%:*}/${target##*:}")
-      case $?:$message in
-        0:*) result=open ;;
-        *"timed out"*) result=timeout ;;
-        *refused*) result=refused ;;
-        *"No route to host"*|*unreachable*|*"not permitted"*) result=unreachable ;;
-        *) result=unknown ;;
-      esac
-      echo "<$target $result>"
-    } &
-  done
-  wait' bash "$@")
-  [ $? -ne 124 ] || unfinished=timeout
-  for target; do
-    case $results in *"<$target "*) result=${results#*"<$target "} ;; *) result=$unfinished ;; esac
-    echo "${result%%>*} ${target%:*} ${target##*:}"
-  done
-}
-"#;
+const SCRIPT: &str = include_str!("reachability/try_batch.sh");
 
 /// Builds the probe that connects to all `targets` in parallel and closes each connection at once.
 pub fn reachability_probe(targets: &[(Ipv4Addr, u16)]) -> ShellProbe {

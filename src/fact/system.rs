@@ -8,6 +8,7 @@ use remote::shell;
 use super::{FactError, ShellProbe};
 
 const NAME: &str = "system";
+const SCRIPT: &str = include_str!("system/probe.sh");
 
 /// A family of distributions, named after its package manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,26 +110,8 @@ impl OsRelease {
 /// Writing to SELinux's file `context` changes nothing. It only asks whether the loaded policy
 /// knows that context.
 pub fn system_probe(directories: &[String]) -> ShellProbe {
-    let script = "read -r n </proc/sys/kernel/hostname; echo \"$n\"\n\
-                  date +%s.%N\n\
-                  [ -d /run/systemd/system ] && echo systemd || echo sysv\n\
-                  { read -r boot </proc/sys/kernel/random/boot_id && read -r first </proc/1/stat \
-                  && set -- ${first##*\") \"} &&\n\
-                  echo \"machine $boot ${20}\"; } 2>/dev/null\n\
-                  if [ -e /sys/fs/selinux/class/file ]; then echo selinux\n\
-                  printf system_u:object_r:mfsctl_module_t:s0 2>/dev/null >/sys/fs/selinux/context \
-                  && echo selinux-module; fi\n\
-                  df -P -k / /var /run @DIRECTORIES 2>/dev/null\n\
-                  echo ---\n\
-                  set -- /etc/os-release; [ -r \"$1\" ] || set -- /etc/redhat-release\n\
-                  cat /proc/meminfo - \"$1\" 2>/dev/null <<END\n\
-                  ---\n\
-                  END\n\
-                  :\n";
-    ShellProbe {
-        name: NAME.to_owned(),
-        script: script.replace("@DIRECTORIES", &shell::shell_join(directories)),
-    }
+    let script = format!("set -- {}\n{SCRIPT}", shell::shell_join(directories));
+    ShellProbe { name: NAME.to_owned(), script }
 }
 
 /// Parses the output of [`system_probe`].

@@ -195,46 +195,7 @@ pub fn parse_replication(output: &str) -> Result<DrbdStatus, FactError> {
 /// The second lists configuration files, including custom scripts that keepalived, cron or the boot
 /// process call; such a script may be on a mount that hangs. The third lists the master's host
 /// names with their addresses.
-const SCRIPT: &str = r#"for p in /proc/[0-9]*; do
-  read -r n 2>/dev/null <"$p/comm" || continue
-  case $n in mfsmaster | mfsmetalogger | mfschunkserver | mfsmount | mfscgiserv) ;; *) continue ;; esac
-  u=$(sed -nE 's,^(0:|[0-9]+:name=systemd):.*/([^/]*\.service)$,\2,p' "$p/cgroup" 2>/dev/null | head -n 1)
-  [ "$u" != mfs-warm.service ] || continue
-  echo "@${p#/proc/}|$n|$u|$(readlink "$p/cwd")"
-  a=$(tr '\0\n' '\n ' 2>/dev/null <"$p/cmdline")
-  case $a in 'mfsmount (mounted on: '*)
-    m=${a#*: }
-    m=${m%)}
-    o=$(bounded 3 sed -nE -e '/\(not defined\)$|^mfsdebug:/d' -e 's/^(mfs[a-z]+): \(defined\)$/\1/p' \
-      -e 's/^(mfspassword|mfsmd5pass): .*/mfsmd5pass=/p' \
-      -e 's/^(mfsmaster|mfsport|mfssubfolder|mfspreflabels|mfscachemode): /\1=/p' "$m/.params" | tr '\n' ,)
-    a=$(printf '%s\n' mfsmount ${o:+"$m" -o "${o%,}"}) ;;
-  esac
-  printf '%s\n' "$a" | sed 's/^/ /'
-done
-echo ---
-for f in /etc/mfs/*.cfg \
-  $(sed -nE 's/^[[:space:]]*[A-Z_]+_FILENAME[[:space:]]*=[[:space:]]*([^#[:space:]]+).*/\1/p' /etc/mfs/*.cfg 2>/dev/null) \
-  /etc/drbd.conf /etc/drbd.d/* /etc/keepalived/* /etc/keepalived/*/* /etc/sysconfig/keepalived /etc/default/keepalived \
-  /etc/mfs-ha.conf /etc/fstab /etc/hosts /etc/exports \
-  /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
-  /etc/apt/sources.list /etc/apt/sources.list.d/* /etc/yum.repos.d/*; do
-  [ ! -f "$f" ] || echo "$f"
-done
-bounded 5 sh -c 'for f do
-  [ ! -f "$f" ] || case $f:$(head -c 2 "$f") in *.sh:* | *:\#!) echo "$f" ;; esac
-done' sh $(grep -ahv '^[[:space:]]*[#!]' \
-  /etc/keepalived/*.conf /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
-  /etc/systemd/system/*.service 2>/dev/null | grep -aoE '/[A-Za-z0-9_./+-]+' | grep -vE '^/(usr/)?(s?bin|lib|lib64|libexec|share)/' | sort -u)
-echo ---
-for n in mfsmaster $(sed -n 's/^[[:space:]]*MASTER_HOST[[:space:]]*=[[:space:]]*\([^#[:space:]]*\).*/\1/p' /etc/mfs/*.cfg 2>/dev/null) \
-  $(sed -nE -e 's/^[^#]*mfsmaster=([^,[:space:]]+).*/\1/p' -e 's/^[^#]*mfsmount.*[[:space:]]-H[[:space:]]*([^[:space:]]+).*/\1/p' \
-    -e 's/^([^#:[:space:]]+):.*[[:space:]]moosefs[[:space:]].*/\1/p' -e 's/^(mfs(#|\\043))?([^:[:space:]]+):[0-9]+[^ ]* [^ ]+ fuse.*/\3/p' \
-    /etc/fstab /etc/rc.local /etc/mfs/mfsmount.cfg /proc/mounts 2>/dev/null | sort -u); do
-  a=$(getent ahostsv4 "$n" 2>/dev/null | { read -r a _ && echo "$a"; }) && echo "$n $a"
-done
-:
-"#;
+const SCRIPT: &str = include_str!("unmanaged/discovery.sh");
 
 /// Parses the output of [`discovery_probe`]. Configuration files named on the daemons' command
 /// lines are added to the paths.

@@ -43,19 +43,7 @@ pub fn witness_probe(vote_file: &str) -> ShellProbe {
     }
 }
 
-const SCRIPT: &str = r#"if listed "$file"; then
-  vote=
-  read -r vote <"$file"
-  echo "vote $vote"
-fi 2>/dev/null
-for checkpoint in "$file".*.checkpoint; do
-  listed "$checkpoint" || continue
-  epoch=
-  read -r epoch _ <"$checkpoint"
-  echo "checkpoint $epoch"
-done 2>/dev/null
-:
-"#;
+const SCRIPT: &str = include_str!("witness/probe.sh");
 
 /// Parses the output of [`witness_probe`]. An unknown key is an error.
 pub fn parse_witness_facts(output: &str) -> Result<WitnessFacts, FactError> {

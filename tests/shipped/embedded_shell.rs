@@ -1,5 +1,6 @@
-//! Runs shellcheck on the shell in Rust strings. [`render`] finds it in the source, so a new step
-//! or probe is checked without being listed.
+//! Runs shellcheck on the shell in Rust strings and in the `.sh` files that they include, composed
+//! as the source composes them. [`render`] finds it in the source, so a new step or probe is
+//! checked without being listed.
 
 mod render;
 
@@ -13,7 +14,7 @@ use mfsctl::survey;
 use serde::Deserialize;
 
 use self::Extent::{Line, Script};
-use self::render::{RenderedScript, find_scripts};
+use self::render::{RenderedScript, find_scripts, is_shell_file};
 
 /// Strings that have shell syntax and are not scripts: a part of the string, and what it is.
 const NOT_SHELL: &[(&str, &str)] = &[
@@ -61,7 +62,6 @@ const ACCEPTED_FINDINGS: &[(u32, Extent, &str)] = &[
         Line(r#"case $seen in *" ""#),
         "the mount point is quoted by itself, between two quoted texts",
     ),
-    (2195, Line("case $name=$place in"), "the patterns are inserted at run time"),
     (
         2317,
         Script("mounted && { answers ||"),
@@ -190,6 +190,26 @@ fn list_crate_roots() -> Vec<PathBuf> {
     crates.chain(["src/lib.rs", "src/main.rs"].map(PathBuf::from)).collect()
 }
 
+/// Returns the `.sh` files under `directory` that are part of none of the `scripts`.
+fn find_unchecked_files(directory: &Path, scripts: &[RenderedScript]) -> Vec<PathBuf> {
+    let checked: BTreeSet<PathBuf> = scripts
+        .iter()
+        .flat_map(|script| &script.literals)
+        .map(|literal| literal.file.canonicalize().unwrap())
+        .collect();
+
+    let mut unchecked = Vec::new();
+    let mut pending = vec![directory.to_owned()];
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if is_shell_file(&path) && !checked.contains(&path.canonicalize().unwrap()) {
+            unchecked.push(path);
+        }
+    }
+    unchecked
+}
+
 /// Returns the probes as they are really sent to one node of each kind. Several are put together
 /// from the results of many functions.
 fn render_survey_probes() -> Vec<NamedScript> {
@@ -232,6 +252,10 @@ fn shell_in_rust_strings_passes_shellcheck() {
             ));
         }
     }
+
+    let unchecked = find_unchecked_files(Path::new("src"), &found);
+    assert!(unchecked.is_empty(), "no script includes {unchecked:?}");
+
     let literals: BTreeSet<_> = found.iter().flat_map(|script| &script.literals).collect();
     let lines: usize = literals.iter().map(|literal| literal.line_count).sum();
     assert!(
@@ -317,4 +341,38 @@ fn faults_are_found_in_every_way_of_writing_a_script() {
         "SC2164 cd /plain",
     ];
     assert_eq!(findings, expected);
+}
+
+#[test]
+fn script_files_are_checked_with_their_prologue_and_none_is_missed() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = r#"
+        const ALONE: &str = include_str!("alone.sh");
+        const BODY: &str = include_str!("body.sh");
+        fn composed(path: &str) -> String { format!("given={path}\n{BODY}") }
+    "#;
+    for (name, text) in [
+        ("lib.rs", root),
+        ("alone.sh", "cd /alone\n"),
+        ("body.sh", "ls \"$given\"\nls \"$forgotten\"\n"),
+        ("unused.sh", ":\n"),
+    ] {
+        fs::write(directory.path().join(name), text).unwrap();
+    }
+
+    let found = find_scripts(&[directory.path().join("lib.rs")]);
+    let literals = found.iter().flat_map(|script| &script.literals);
+    assert_eq!(literals.map(|literal| literal.line_count).sum::<usize>(), 3);
+    assert_eq!(
+        find_unchecked_files(directory.path(), &found),
+        [directory.path().join("unused.sh")]
+    );
+
+    let scripts: Vec<NamedScript> = found.iter().map(NamedScript::from).collect();
+    let mut findings: Vec<String> = run_shellcheck(&scripts)
+        .iter()
+        .map(|finding| format!("SC{} {}", finding.code, finding.line))
+        .collect();
+    findings.sort();
+    assert_eq!(findings, [r#"SC2154 ls "$forgotten""#, "SC2164 cd /alone"]);
 }

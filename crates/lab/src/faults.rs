@@ -17,16 +17,7 @@ const FILLER_FILE: &str = ".mfsctl-lab-fill";
 
 /// Fills a file system: most of it at once with `fallocate` where that is supported, and the rest
 /// with ever smaller writes.
-const FILL_SCRIPT: &str = r#"
-set -u
-file=$1
-space=$(stat -f -c '%a %S' "$(dirname "$file")") || exit 1
-set -- $space
-fallocate -l "$(($1 * $2 * 98 / 100))" "$file" 2>/dev/null
-dd if=/dev/zero of="$file" oflag=append conv=notrunc bs=64k 2>/dev/null
-dd if=/dev/zero of="$file" oflag=append conv=notrunc bs=512 2>/dev/null
-sync -f "$file"
-"#;
+const FILL_SCRIPT: &str = include_str!("faults/fill.sh");
 
 impl Lab {
     /// Reads the network faults that are in effect. A missing or unreadable record means that there

@@ -25,20 +25,29 @@ END
 /// Shell functions that print what exists but cannot be examined: `probe_path PATH`, and
 /// `probe_directory PATH`, which includes its entries. A process is started only for a directory
 /// that seems empty. They need [`IS_LISTED_FUNCTION`].
-const PROBE_UNREADABLE: &str = r#"probe_path() { [ -e "$1" ] && return; ! listed "$1" || echo "$1"; return 1; }
-probe_directory() {
-  probe_path "$1" || return 0
-  for file in "$1"/*; do
-    case ${file##*/} in
-    '*') ls "$1" >/dev/null 2>&1 || echo "$1" ;;
-    metadata* | changelog*) [ -e "$file" ] || echo "$1" ;;
-    esac
-  done
-}
-"#;
+const PROBE_UNREADABLE: &str = include_str!("probe/unreadable.sh");
+const CHUNK_DIRS_SCRIPT: &str = include_str!("probe/chunk_dirs.sh");
 
 /// Builds the probe that collects the MooseFS facts relevant to the roles of `node`.
 pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
+    let disks: Vec<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
+
+    let mut script = processes_script(cluster, node);
+    script += &files_script(cluster, node);
+    if !disks.is_empty() {
+        script += &chunk_dirs_script(&disks);
+    }
+    script += &unreadable_paths_script(cluster, node);
+    if node.has_role(NodeRole::Client) {
+        script += &client_mounts_script(cluster, node);
+    }
+
+    script += ":\n";
+    ShellProbe { name: NAME.to_owned(), script }
+}
+
+/// Returns the shell that defines `section`, and reports the daemons and their connections.
+fn processes_script(cluster: &Cluster, node: &Node) -> String {
     let mut script = String::from(
         "section() { echo \"== $1\"; }\n\
          section uptime; read -r up rest </proc/uptime; echo \"$up\"\n",
@@ -74,7 +83,13 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
             moosefs_layout::DISMISSED_DISK_ERRORS
         );
     }
+    script
+}
 
+/// Returns the shell that reports the attributes of the node's MooseFS files and directories, the
+/// headers of its metadata files, and a metalogger's last change.
+fn files_script(cluster: &Cluster, node: &Node) -> String {
+    let mut script = String::new();
     let mut globs = Vec::new();
     let mut headers = Vec::new();
     if node.has_role(NodeRole::Master) {
@@ -109,8 +124,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
         );
     }
 
-    let disks: Vec<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
-    globs.extend(disks.iter().map(|d| shell::shell_quote(d)));
+    globs.extend(node.disks.iter().map(|disk| shell::shell_quote(&disk.path)));
     if !globs.is_empty() {
         // Names may have line feeds in them.
         let globs = globs.join(" ");
@@ -127,17 +141,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
              -N24 \"$f\"; }}; done\n"
         );
     }
-
-    if !disks.is_empty() {
-        script += &chunk_dirs_script(&disks);
-    }
-    script += &unreadable_paths_script(cluster, node);
-    if node.has_role(NodeRole::Client) {
-        script += &client_mounts_script(cluster, node);
-    }
-
-    script += ":\n";
-    ShellProbe { name: NAME.to_owned(), script }
+    script
 }
 
 /// Returns the shell that lists the metadata and chunk directories of `node` that exist but cannot
@@ -167,19 +171,7 @@ fn unreadable_paths_script(cluster: &Cluster, node: &Node) -> String {
 /// Returns the shell that reports, for each chunk directory, its space, its real path, whether it
 /// is synchronous, and whether it is used or holds foreign entries.
 fn chunk_dirs_script(disks: &[&str]) -> String {
-    let list = shell::shell_join(disks);
-    format!(
-        "section space; stat -f -c '%S|%b|%a|%n' -- {list} 2>/dev/null\n\
-         section contents; for d in {list}; do\n\
-         (cd -P \"$d\" 2>/dev/null && [ \"$PWD\" != \"$d\" ] && echo \"resolved|$d|$PWD\")\n\
-         m=$d/.sync-writes; [ ! -e \"$m\" ] || echo \"sync|$d|$([ -s \"$m\" ] && lsattr \"$m\" | \
-         grep -q '^[^ ]*S' && echo on)\"\n\
-         if [ -e \"$d/.metaid\" ] || [ -e \"$d/.lock\" ]; then echo \"used|$d\"; continue; fi\n\
-         n=0; for e in \"$d\"/*; do case ${{e##*/}} in '*'|lost+found|[0-9A-F][0-9A-F]) ;; *)\n\
-         printf 'foreign|%s|%s\\0' \"$d\" \"${{e##*/}}\" | tr '\\n\\0' '?\\n'; n=$((n+1)); [ $n \
-         -lt 3 ] || break ;; esac; done\n\
-         done\n"
-    )
+    format!("set -- {}\n{CHUNK_DIRS_SCRIPT}", shell::shell_join(disks))
 }
 
 /// Returns the shell that reports the space of a client's mounts and, on the node that creates

@@ -12,6 +12,8 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::Cluster;
 
+const SCRIPT: &str = include_str!("stray/probe.sh");
+
 /// Daemons by the name of their process, each with its unit.
 pub const DAEMON_UNITS: [(&str, &str); 6] = [
     ("mfsmaster", moosefs_layout::MASTER_UNIT),
@@ -43,17 +45,7 @@ pub fn stray_daemon_script() -> String {
     let units: Vec<String> =
         DAEMON_UNITS.iter().map(|(process, unit)| format!("'({process})='*/{unit}*")).collect();
     format!(
-        r#"section outside; printf '%s\n' "$kernel" | while read -r pid name _; do
-case $name in '(mfsmount)') continue ;; '('*) ;; *) continue ;; esac
-place=''
-while IFS= read -r line; do case $line in 0::/?* | *:name=systemd:/?*) place=${{line##*:}} ;; esac; done <"/proc/$pid/cgroup"
-case $name=$place in *= | {}) continue ;; esac
-pids=$(sed -n 's/^NSpid:[[:blank:]]*//p' "/proc/$pid/status")
-[ -n "$pids" ] || [ "$(readlink "/proc/$pid/ns/pid")" = "$(readlink /proc/1/ns/pid)" ] || pids="$pid ?"
-command=$(tr '\0' ' ' <"/proc/$pid/cmdline")
-echo "$pid|$place|$pids|$command"
-done 2>/dev/null
-"#,
+        "is_in_own_unit() {{ case $1 in {}) true ;; *) false ;; esac; }}\n{SCRIPT}",
         units.join(" | ")
     )
 }

@@ -1,7 +1,7 @@
 //! Finds the shell scripts in Rust source and renders them without running that source. The entry
 //! point is [`find_scripts`].
 //!
-//! A string counts as shell if it has shell syntax, or if it follows `"sh", "-c"` or
+//! A string counts as shell if it is a `.sh` file, has shell syntax, or follows `"sh", "-c"` or
 //! `"bash", "-c"`. Nothing has to be registered, and a script is found however rarely a plan needs
 //! it. Rendering follows constants, variables, simple functions, `format!`, `concat!` and
 //! `include_str!`. Everything that a function appends to a variable is joined in source order, as
@@ -37,7 +37,7 @@ static QUOTED_COMMAND: LazyLock<Regex> = LazyLock::new(|| Regex::new("`[^`]*`").
 static FORMAT_ARGUMENT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\{\{|\}\}|\{(\w*)(?::[^}]*)?\}").unwrap());
 
-/// A string literal that has shell syntax, or that is passed to a shell.
+/// An included `.sh` file, or a string literal that has shell syntax or is passed to a shell.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShellLiteral {
     pub file: PathBuf,
@@ -334,7 +334,7 @@ impl<'a> Renderer<'a> {
             }),
             "include_str" => {
                 let path = self.file.parent()?.join(self.render(arguments.first()?)?.text);
-                fs::read_to_string(path).ok().map(RenderedScript::from_text)
+                render_included_file(path)
             }
             _ => None,
         }
@@ -395,6 +395,21 @@ impl<'a> Renderer<'a> {
         script.text += &template[copied..];
         Some(script)
     }
+}
+
+/// Renders the value of `include_str!`. A `.sh` file counts as shell, except in `playbooks/`, whose
+/// scripts have a test of their own.
+fn render_included_file(file: PathBuf) -> Option<RenderedScript> {
+    let mut script = RenderedScript::from_text(fs::read_to_string(&file).ok()?);
+    if is_shell_file(&file) && !file.iter().any(|component| component == "playbooks") {
+        let line_count = script.text.lines().count();
+        script.literals.insert(ShellLiteral { file, line: 1, column: 0, line_count });
+    }
+    Some(script)
+}
+
+pub fn is_shell_file(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "sh")
 }
 
 /// Of the values that an expression may have, returns the longest one that is shell.
