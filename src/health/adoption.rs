@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::preflight::version_differences;
+use crate::fact::HostFacts;
 use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_keepalived};
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::mount::MountFacts;
@@ -71,36 +72,8 @@ pub fn find_adoption_blockers(
     state: &ClusterState,
     from: &Node,
 ) -> Vec<StepRefusal> {
-    let mut blockers = Vec::new();
-    let Some(facts) = facts_of(state, &from.name) else { return blockers };
-    if !step::is_primary(cluster, state, &from.name)
-        || !facts.moosefs.is_running("mfsmaster")
-        || !facts.network.has_address(cluster.vip.address)
-    {
-        blockers.push(StepRefusal {
-            found: format!(
-                "{} is not Primary, is not running mfsmaster, or does not hold {}",
-                from.name, cluster.vip.address
-            ),
-            fix: "the volume, mfsmaster and the virtual IP must first be on the same master"
-                .to_owned(),
-        });
-    }
-
-    blockers.extend(check_drbd_in_sync(&facts.drbd.resource(cluster).cloned().unwrap_or_default()));
-    blockers.extend(check_volume_is_xfs(&facts.mounts, &cluster.mount_point));
-    // Metadata that lies directly in the mount point is moved to the directory that the inventory
-    // names.
-    if !facts.moosefs.has_metadata_in_mount_point()
-        && facts.moosefs.data.master_file_names().next().is_none()
-    {
-        blockers.push(StepRefusal {
-            found: format!("{} has no metadata on {}", cluster.data_path(), from.name),
-            fix: "correct masters.mount_point and moosefs.data_dir: together they are the \
-                  DATA_PATH in that node's mfsmaster.cfg"
-                .to_owned(),
-        });
-    }
+    let Some(facts) = facts_of(state, &from.name) else { return Vec::new() };
+    let mut blockers = find_active_master_blockers(cluster, state, from, facts);
 
     let on_node = |node: &Node, refusal: StepRefusal| StepRefusal {
         found: format!("{}: {}", node.name, refusal.found),
@@ -129,6 +102,60 @@ pub fn find_adoption_blockers(
         ];
         blockers.extend(node_blockers.into_iter().flatten().map(|refusal| on_node(node, refusal)));
     }
+
+    blockers.extend(find_chunkserver_blockers(cluster, state, from, facts));
+    blockers
+}
+
+/// Returns the blockers on the active master `from`: its role, its volume and its metadata.
+fn find_active_master_blockers(
+    cluster: &Cluster,
+    state: &ClusterState,
+    from: &Node,
+    facts: &HostFacts,
+) -> Vec<StepRefusal> {
+    let mut blockers = Vec::new();
+    if !step::is_primary(cluster, state, &from.name)
+        || !facts.moosefs.is_running("mfsmaster")
+        || !facts.network.has_address(cluster.vip.address)
+    {
+        blockers.push(StepRefusal {
+            found: format!(
+                "{} is not Primary, is not running mfsmaster, or does not hold {}",
+                from.name, cluster.vip.address
+            ),
+            fix: "the volume, mfsmaster and the virtual IP must first be on the same master"
+                .to_owned(),
+        });
+    }
+
+    blockers.extend(check_drbd_in_sync(&facts.drbd.resource(cluster).cloned().unwrap_or_default()));
+    blockers.extend(check_volume_is_xfs(&facts.mounts, &cluster.mount_point));
+
+    // Metadata that lies directly in the mount point is moved to the directory that the inventory
+    // names.
+    if !facts.moosefs.has_metadata_in_mount_point()
+        && facts.moosefs.data.master_file_names().next().is_none()
+    {
+        blockers.push(StepRefusal {
+            found: format!("{} has no metadata on {}", cluster.data_path(), from.name),
+            fix: "correct masters.mount_point and moosefs.data_dir: together they are the \
+                  DATA_PATH in that node's mfsmaster.cfg"
+                .to_owned(),
+        });
+    }
+    blockers
+}
+
+/// Returns blockers for chunkservers that are unknown, disconnected or unreachable. `facts` are
+/// those of the active master `from`.
+fn find_chunkserver_blockers(
+    cluster: &Cluster,
+    state: &ClusterState,
+    from: &Node,
+    facts: &HostFacts,
+) -> Vec<StepRefusal> {
+    let mut blockers = Vec::new();
 
     // A chunkserver on the active master's machine connects from the virtual IP.
     let belongs_to = |node: &Node, address: Ipv4Addr| {

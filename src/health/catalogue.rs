@@ -56,13 +56,14 @@ macro_rules! entries {
     ($($name:ident: $severity:ident $id:literal, $title:literal, $why:literal, $fix:literal;)*) => {
         $(
             #[doc = concat!("`", $id, "`: ", $title, ".")]
-            pub const $name: $crate::health::catalogue::FindingDefinition = $crate::health::catalogue::FindingDefinition {
-                id: $id,
-                severity: $crate::health::Severity::$severity,
-                title: $title,
-                why: $why,
-                fix: $fix,
-            };
+            pub const $name: $crate::health::catalogue::FindingDefinition =
+                $crate::health::catalogue::FindingDefinition {
+                    id: $id,
+                    severity: $crate::health::Severity::$severity,
+                    title: $title,
+                    why: $why,
+                    fix: $fix,
+                };
         )*
         /// All of this file.
         pub const ALL: &[&$crate::health::catalogue::FindingDefinition] = &[$(&$name),*];

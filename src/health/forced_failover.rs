@@ -55,6 +55,31 @@ impl WitnessVoteCounts {
         }
         votes
     }
+
+    /// Returns whether `count` witnesses are a majority.
+    fn is_majority(&self, count: usize) -> bool {
+        self.total > 0 && count * 2 > self.total
+    }
+
+    /// Describes the answers for the operator, one fact per line.
+    fn describe(&self, peer: &str) -> Vec<String> {
+        let answers = match self.total {
+            0 => "there are no witnesses".to_owned(),
+            total => format!(
+                "{} of {total} witnesses answer, {} of them vote for {peer}",
+                self.answered, self.held_by_peer
+            ),
+        };
+
+        let mut lines = vec![answers];
+        if self.abstaining > 0 {
+            lines.push(format!(
+                "witnesses that have lost their state and do not count: {}",
+                self.abstaining
+            ));
+        }
+        lines
+    }
 }
 
 /// Assesses a forced failover to `node` while its `peer` is unreachable. `peer_continued_alone`
@@ -75,7 +100,47 @@ pub fn assess_forced_failover(
             format!("run `mfsctl provision --limit {node} --only drbd`, then run this again"),
         ));
     };
+    refuse_if_peer_is_in_use(node, peer, drbd)?;
 
+    // While connected, both nodes hold the same data and DRBD allows only one Primary, so no votes
+    // are needed.
+    let connected_in_sync = drbd.connection == DrbdConnectionState::Connected
+        && drbd.disk == DrbdDataState::UpToDate
+        && !peer_continued_alone
+        && !may_be_behind_diskless_peer(drbd, votes);
+    let force_level = if connected_in_sync {
+        ForceLevel::Claim
+    } else {
+        required_force_level(votes, peer_continued_alone)
+    };
+
+    let older_data = matches!(drbd.disk, DrbdDataState::Outdated | DrbdDataState::Inconsistent);
+    let loss = if connected_in_sync {
+        "nothing: both sides hold the same data".to_owned()
+    } else {
+        describe_loss(node, peer, drbd, force_level, peer_continued_alone)?
+    };
+
+    let mut known = vec![format!("{node}: {} {}/{}", drbd.connection, drbd.disk, drbd.peer_disk)];
+    known.extend(votes.describe(peer));
+    let mut unknown = Vec::new();
+    if drbd.connection.is_connected() {
+        let hint = if connected_in_sync { ": leave it on" } else { "" };
+        known.push(format!("{peer}'s DRBD is connected, as {}{hint}", drbd.peer_role));
+    } else {
+        unknown.push(format!("whether {peer} is off, or only unreachable from here"));
+    }
+
+    Ok(ForcedFailoverAssessment { force_level, older_data, known, unknown, loss })
+}
+
+/// Fails with a problem and its fix if the peer is connected, and has the only good data or is
+/// Primary.
+fn refuse_if_peer_is_in_use(
+    node: &str,
+    peer: &str,
+    drbd: &DrbdResource,
+) -> Result<(), (String, String)> {
     // This is checked first, because a peer with the only good data must not be powered off.
     if drbd.connection.is_connected() && drbd.disk != DrbdDataState::UpToDate {
         return Err((
@@ -96,89 +161,60 @@ pub fn assess_forced_failover(
             format!("power off {peer}, then run this again"),
         ));
     }
+    Ok(())
+}
 
-    let mut known = vec![format!("{node}: {} {}/{}", drbd.connection, drbd.disk, drbd.peer_disk)];
-    let mut unknown = Vec::new();
-    known.push(match votes.total {
-        0 => "there are no witnesses".to_owned(),
-        total => format!(
-            "{} of {total} witnesses answer, {} of them vote for {peer}",
-            votes.answered, votes.held_by_peer
-        ),
-    });
-    if votes.abstaining > 0 {
-        known.push(format!(
-            "witnesses that have lost their state and do not count: {}",
-            votes.abstaining
-        ));
-    }
-
-    // Next to a diskless peer, DRBD reports any data as up to date. Only a majority of the
-    // witnesses can confirm that this peer did not continue alone earlier.
+/// Returns whether the peer has lost its disk, and may have had newer data on it.
+///
+/// Next to a diskless peer, DRBD reports any data as up to date. Only a majority of the
+/// witnesses can confirm that this peer did not continue alone earlier.
+fn may_be_behind_diskless_peer(drbd: &DrbdResource, votes: &WitnessVoteCounts) -> bool {
     let peer_lost_disk = matches!(
         drbd.peer_disk,
         DrbdDataState::Diskless | DrbdDataState::Failed | DrbdDataState::Detaching
     );
-    let perhaps_older = peer_continued_alone
-        || peer_lost_disk
-            && votes.total > 0
-            && (votes.answered - votes.held_by_peer) * 2 <= votes.total;
+    peer_lost_disk && votes.total > 0 && !votes.is_majority(votes.answered - votes.held_by_peer)
+}
 
-    // While connected, both nodes hold the same data and DRBD allows only one Primary, so no votes
-    // are needed.
-    let connected_in_sync = drbd.connection == DrbdConnectionState::Connected
-        && drbd.disk == DrbdDataState::UpToDate
-        && !perhaps_older;
-    let majority_answered = votes.total > 0 && votes.answered * 2 > votes.total;
-    let force_level = match (majority_answered, votes.held_by_peer) {
-        _ if connected_in_sync => ForceLevel::Claim,
+/// Returns how much force a master that is not in sync with its peer needs to obtain the votes.
+fn required_force_level(votes: &WitnessVoteCounts, peer_continued_alone: bool) -> ForceLevel {
+    match (votes.is_majority(votes.answered), votes.held_by_peer) {
         // The HA agent never uses older data on its own.
         (true, 0) if !peer_continued_alone => ForceLevel::Claim,
         (true, _) => ForceLevel::Seize,
         (false, _) => ForceLevel::WithoutWitnesses,
-    };
-
-    if drbd.connection.is_connected() {
-        let hint = if connected_in_sync { ": leave it on" } else { "" };
-        known.push(format!("{peer}'s DRBD is connected, as {}{hint}", drbd.peer_role));
-    } else {
-        unknown.push(format!("whether {peer} is off, or only unreachable from here"));
     }
+}
 
-    let (older_data, loss) = match (&drbd.disk, force_level) {
-        _ if connected_in_sync => (false, "nothing: both sides hold the same data".to_owned()),
-        (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::Claim) => (
-            false,
-            format!(
+/// Describes what may be lost if `node` serves without being in sync with `peer`. Fails with a
+/// problem and its fix if the node has no data.
+fn describe_loss(
+    node: &str,
+    peer: &str,
+    drbd: &DrbdResource,
+    force_level: ForceLevel,
+    peer_continued_alone: bool,
+) -> Result<String, (String, String)> {
+    let loss = match &drbd.disk {
+        DrbdDataState::UpToDate | DrbdDataState::Consistent => match force_level {
+            ForceLevel::Claim => format!(
                 "nothing that was acknowledged: {peer} has no quorum and cannot continue without it"
             ),
-        ),
-        (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::WithoutWitnesses)
-            if !peer_continued_alone =>
-        {
-            (
-                false,
-                format!(
-                    "nothing, if {peer} died when the connection was lost; otherwise all changes \
-                     it made since then"
-                ),
-            )
-        }
-        (DrbdDataState::UpToDate | DrbdDataState::Consistent, _) => {
-            (false, format!("all changes that {peer} made alone; how many is not known"))
-        }
-        (DrbdDataState::Outdated, _) => {
-            (true, format!("all changes that {peer} made without {node}; how many is not known"))
-        }
-        (DrbdDataState::Inconsistent, _) => (
-            true,
-            format!(
-                "{node} was in the middle of a resync: {} KiB were still missing, its file system \
-                 may be unusable",
-                drbd.out_of_sync_kib
+            ForceLevel::WithoutWitnesses if !peer_continued_alone => format!(
+                "nothing, if {peer} died when the connection was lost; otherwise all changes it \
+                 made since then"
             ),
+            _ => format!("all changes that {peer} made alone; how many is not known"),
+        },
+        DrbdDataState::Outdated => {
+            format!("all changes that {peer} made without {node}; how many is not known")
+        }
+        DrbdDataState::Inconsistent => format!(
+            "{node} was in the middle of a resync: {} KiB were still missing, its file system may \
+             be unusable",
+            drbd.out_of_sync_kib
         ),
-        (disk, _) => {
+        disk => {
             return Err((
                 format!("the disk of {node} is {disk}"),
                 "see `mfsctl docs disasters`: without its data there is nothing to serve"
@@ -186,7 +222,7 @@ pub fn assess_forced_failover(
             ));
         }
     };
-    Ok(ForcedFailoverAssessment { force_level, older_data, known, unknown, loss })
+    Ok(loss)
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 //! Finds faults and contradictions in the reports of the two HA agents, which cover keepalived,
 //! DRBD, the volume, mfsmaster and the votes. The entry point is [`evaluate_agent_reports`].
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
 use agent_status::{UnhealthyReason, legacy};
 
 use super::catalogue::{FindingDefinition, ha_agent, pair};
-use super::rules::failover as rules;
+use super::rules::{failover, volume_space};
 use super::{CLUSTER, Finding, Findings, Severity, drbd, rollback};
 use crate::fact::drbd_status::DrbdConnectionState;
 use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, WitnessVoteState};
@@ -58,7 +61,7 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
             .as_ref()
             .filter(|r| report.role != "Primary" && !r.obstacles.is_empty())
         {
-            rules::add_unready_standby_finding(&report.node, &ready.obstacles, &mut findings);
+            failover::add_unready_standby_finding(&report.node, &ready.obstacles, &mut findings);
         }
 
         check_role_consistency(report, &mut findings);
@@ -155,7 +158,7 @@ fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
                 "none",
             );
         } else {
-            let fix = rules::unhealthy_agent_fix(&report.node, Some(reason));
+            let fix = failover::unhealthy_agent_fix(&report.node, Some(reason));
             findings.add_with_fix(&ha_agent::AGENT_UNFIT, &report.node, message, "healthy", fix);
         }
     }
@@ -208,7 +211,7 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
     if let Some(space) = report.space.as_ref().filter(|s| primary && s.state != SpaceState::Ok) {
         let in_sync = [&report.connection, &report.disk, &report.peer_disk].map(String::as_str)
             == ["Connected", "UpToDate", "UpToDate"];
-        rules::add_volume_space_finding(findings, &report.node, space, in_sync);
+        volume_space::add_volume_space_finding(findings, &report.node, space, in_sync);
     }
     if !primary && report.mounted {
         let message = "something is mounted at the mount point, but the node is not Primary";
@@ -297,16 +300,24 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
         return;
     };
 
-    let majority_answered = report.has_majority_where(WitnessVoteState::can_vote);
-    let has_majority = report.has_majority_where(
-        |v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node),
-    );
-    let silent: Vec<String> = votes
-        .iter()
-        .filter(|(_, v)| **v == WitnessVoteState::Silent)
-        .map(|(a, _)| a.to_string())
-        .collect();
+    check_witnesses_can_vote(report, votes, findings);
+    check_new_chunks_known(report, votes, findings);
+    check_held_votes(report, votes, findings);
+}
 
+/// Reports witnesses that do not answer or abstain, and whether the others still form a quorum.
+fn check_witnesses_can_vote(
+    report: &HaReport,
+    votes: &BTreeMap<Ipv4Addr, WitnessVoteState>,
+    findings: &mut Findings,
+) {
+    let majority_answered = report.has_majority_where(WitnessVoteState::can_vote);
+    let witnesses_in = |state: WitnessVoteState| -> Vec<String> {
+        let matching = votes.iter().filter(|(_, vote)| **vote == state);
+        matching.map(|(address, _)| address.to_string()).collect()
+    };
+
+    let silent = witnesses_in(WitnessVoteState::Silent);
     if !silent.is_empty() {
         let message = format!(
             "{} of {} witnesses do not answer: {}",
@@ -327,11 +338,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
         }
     }
 
-    let abstaining: Vec<String> = votes
-        .iter()
-        .filter(|(_, v)| **v == WitnessVoteState::Abstains)
-        .map(|(a, _)| a.to_string())
-        .collect();
+    let abstaining = witnesses_in(WitnessVoteState::Abstains);
     if !abstaining.is_empty() {
         let message = format!(
             "{} of {} witnesses have lost their state and give no vote: {}",
@@ -353,9 +360,16 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             );
         }
     }
+}
 
+/// Reports a master that could not determine after a crash which new chunks exist.
+fn check_new_chunks_known(
+    report: &HaReport,
+    votes: &BTreeMap<Ipv4Addr, WitnessVoteState>,
+    findings: &mut Findings,
+) {
     // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all
-    // has been reported above.
+    // is reported by `check_witnesses_can_vote`.
     let is_about_silent = |reason: &str| {
         votes.iter().any(|(witness, vote)| {
             *vote == WitnessVoteState::Silent && legacy::mentions_chunkserver(reason, *witness)
@@ -373,13 +387,25 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             "all chunkservers answer",
         );
     }
+}
+
+/// Reports votes that the node holds without need, or only believes that it holds.
+fn check_held_votes(
+    report: &HaReport,
+    votes: &BTreeMap<Ipv4Addr, WitnessVoteState>,
+    findings: &mut Findings,
+) {
+    let majority_answered = report.has_majority_where(WitnessVoteState::can_vote);
+    let has_majority = report.has_majority_where(
+        |v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node),
+    );
 
     if report.holds_votes && !has_majority && majority_answered {
         let others = votes.values().filter_map(|v| match v {
             WitnessVoteState::Held(holder) if *holder != report.node => Some(holder.clone()),
             _ => None,
         });
-        let others: std::collections::BTreeSet<String> = others.collect();
+        let others: BTreeSet<String> = others.collect();
         let others = if others.is_empty() {
             "nobody".to_owned()
         } else {
@@ -454,7 +480,7 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
 fn check_pauses(reports: &[&HaReport], findings: &mut Findings) {
     for report in reports {
         if let Some(hold) = &report.hold {
-            rules::add_pause_finding(findings, &report.node, hold.describe(), hold);
+            failover::add_pause_finding(findings, &report.node, hold.describe(), hold);
         }
     }
     if let [a, b] = reports

@@ -7,6 +7,7 @@
 mod after_switchover;
 mod before_switchover;
 pub mod classes;
+mod compatibility;
 mod name;
 pub mod removal;
 mod restore;
@@ -15,7 +16,7 @@ mod stop;
 use std::borrow::Borrow;
 use std::fmt;
 
-pub use before_switchover::{
+pub use compatibility::{
     check_metadata_format_reversible, target_can_take_over, version_differences,
 };
 use moosefs::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport};
@@ -194,7 +195,10 @@ pub(super) fn join_or_none(names: &[impl Borrow<str>]) -> String {
 /// Declares an enum of the checks that playbooks can name. Each variant has the [`CheckName`] of
 /// the same identifier and a function that evaluates it. Deserializing any other name fails.
 macro_rules! playbook_checks {
-    ($(#[$doc:meta])* $kind:ident, $noun:literal, $function:ty { $($variant:ident => $evaluate:path,)* }) => {
+    (
+        $(#[$doc:meta])*
+        $kind:ident, $noun:literal, $function:ty { $($variant:ident => $evaluate:path,)* }
+    ) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(into = "CheckName", try_from = "String")]
@@ -224,7 +228,8 @@ macro_rules! playbook_checks {
             type Error = String;
 
             fn try_from(name: String) -> Result<Self, String> {
-                let known = Self::ALL.iter().copied().find(|check| CheckName::from(*check).as_str() == name);
+                let has_name = |check: &Self| CheckName::from(*check).as_str() == name;
+                let known = Self::ALL.iter().copied().find(has_name);
                 known.ok_or_else(|| format!("there is no {} {}", $noun, quote_if_needed(&name)))
             }
         }
@@ -240,8 +245,8 @@ playbook_checks! {
         ReplicationInSync => before_switchover::check_replication_in_sync,
         TakeoverRuns => before_switchover::check_ha_agents_running,
         StandbyClean => before_switchover::check_standby_mount_point_empty,
-        SameVersions => before_switchover::check_compatible_versions,
-        SameConfiguration => before_switchover::check_same_configuration,
+        SameVersions => compatibility::check_compatible_versions,
+        SameConfiguration => compatibility::check_same_configuration,
         ConfigurationTried => before_switchover::check_standby_configuration_accepted,
         VolumeSpace => before_switchover::check_volume_space,
         MetadataStored => before_switchover::check_last_metadata_save,

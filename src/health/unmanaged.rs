@@ -440,10 +440,10 @@ fn check_readable_secrets(machines: &[UnmanagedMachine], remarks: &mut AdoptionR
             .any(|word| text.contains(word))
     };
     for machine in machines {
-        let world_readable = machine
-            .files
-            .iter()
-            .filter(|(_, fact)| matches!(fact, FileFact::Regular { content, meta } if meta.mode & 0o004 != 0 && has_secret(content)));
+        let world_readable = machine.files.iter().filter(|(_, fact)| {
+            let FileFact::Regular { content, meta } = fact else { return false };
+            meta.mode & 0o004 != 0 && has_secret(content)
+        });
         let paths: Vec<&str> = world_readable.map(|(path, _)| path.as_str()).collect();
         if !paths.is_empty() {
             remarks.add_for_machine(

@@ -4,7 +4,7 @@
 use super::super::catalogue::{ha_agent, node};
 use super::super::{CLUSTER, Findings};
 use super::DoctorContext;
-use crate::health::rules::local::MAX_MASTER_MEMORY_PERCENT;
+use crate::health::rules::resources::MAX_MASTER_MEMORY_PERCENT;
 use crate::inventory::model::NodeRole;
 
 /// How far ahead a shortage is reported. This leaves time to buy memory and to plan the work.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::{CheckResult, StopImpact, StopRequest, join_or_none};
 use crate::fact::drbd_status::{DrbdDataState, DrbdResource};
 use crate::health::preflight::CheckName;
-use crate::health::rules::failover::is_vote_service_stopped;
+use crate::health::rules::witnesses::is_vote_service_stopped;
 use crate::health::{ClusterReport, HaAgentView, NodeView};
 use crate::inventory::model::{Cluster, NodeRole};
 

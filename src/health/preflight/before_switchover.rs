@@ -1,36 +1,19 @@
-//! The preflight checks of a switchover. They are called through [`super::run_preflight_checks`].
+//! The preflight checks of a switchover, except for those in [`super::compatibility`]. They are
+//! called through [`super::run_preflight_checks`].
 
 use super::super::node_view::{join_obstacle_reasons, standby_firewall_obstacle};
 use super::super::rejected_config;
 use super::super::rules::failover::{outage_recovery_fix, unready_standby_fix};
-use super::{CheckContext, CheckName, CheckResult, MasterQueryResult, NodeView};
-use crate::fact::HostFacts;
-use crate::fact::capability::{can_read_metadata_of, can_take_over_from, parse_package_version};
+use super::{CheckContext, CheckResult, MasterQueryResult, NodeView};
 use crate::fact::drbd_status::DrbdConnectionState;
-use crate::fact::ha_agent::configured_vip;
 use crate::fact::ha_report::{MasterTrialResult, SpaceState};
 use crate::fact::moosefs::MetadataHeader;
-use crate::fact::package::PackageFacts;
-use crate::fact::release::upstream_version;
 use crate::fact::unit::UnitFacts;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Node, NodeRole};
 use crate::step::facts_of;
-use crate::step::ha_agent::installation::script_generation;
 use crate::step::storage::disk::format_size;
-
-/// The packages whose versions are compared between the masters. An adoption requires them to be
-/// equal.
-const COMPARED_PACKAGES: &[&str] = &[
-    "moosefs-master",
-    "moosefs-metalogger",
-    "drbd-utils",
-    "drbd84-utils",
-    "drbd90-utils",
-    "drbd9x-utils",
-    "keepalived",
-];
 
 /// Checks that the MooseFS master answers.
 pub(super) fn check_master_answers(context: &CheckContext) -> CheckResult {
@@ -65,7 +48,7 @@ pub(super) fn check_single_active_master(context: &CheckContext) -> CheckResult 
     let primary = names_where(&|n| n.is_primary() == Some(true));
     let vip = names_where(&|n| n.vip_present == Some(true));
     let running = names_where(&|n| n.master_running == Some(true));
-    let from = [context.from.name.as_str()];
+
     let measured = format!(
         "Primary: {}; virtual IP: {}; mfsmaster: {}",
         join_or_nobody(&primary),
@@ -73,8 +56,9 @@ pub(super) fn check_single_active_master(context: &CheckContext) -> CheckResult 
         join_or_nobody(&running)
     );
 
-    let passed =
-        primary == from && vip == from && running == from && masters.iter().all(|n| n.reachable);
+    let from = [context.from.name.as_str()];
+    let is_only_active = primary == from && vip == from && running == from;
+    let passed = is_only_active && masters.iter().all(|node| node.reachable);
     let fix = context.report.pending_vip_change_fix().unwrap_or_else(|| {
         "see `mfsctl status`; all three must first be on the same node".to_owned()
     });
@@ -104,19 +88,14 @@ pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
         );
     }
 
+    let reported = view.agent.iter().flat_map(|agent| &agent.obstacles);
+    let mut obstacles: Vec<_> =
+        reported.filter(|obstacle| obstacle.blocks_switchover()).cloned().collect();
+    if let Some(active) = context.node_view(context.from) {
+        obstacles.extend(standby_firewall_obstacle(context.report, active, view));
+    }
+
     let healthy = view.agent.as_ref().is_some_and(|a| a.healthy);
-    let mut obstacles: Vec<_> = view
-        .agent
-        .iter()
-        .flat_map(|a| &a.obstacles)
-        .filter(|l| l.blocks_switchover())
-        .cloned()
-        .collect();
-    obstacles.extend(
-        context
-            .node_view(context.from)
-            .and_then(|from| standby_firewall_obstacle(context.report, from, view)),
-    );
     if healthy && !obstacles.is_empty() {
         return CheckResult::new(
             false,
@@ -185,6 +164,7 @@ pub(super) fn check_ha_agents_running(context: &CheckContext) -> CheckResult {
             .into_iter()
             .filter(|unit| !runs(unit, &facts.units.get(unit)));
         missing.extend(stopped.map(|unit| format!("{unit} on {}", node.name)));
+
         if let Some(hold) = &facts.ha_agent.hold {
             return CheckResult::new(
                 false,
@@ -241,206 +221,6 @@ pub(super) fn check_standby_mount_point_empty(context: &CheckContext) -> CheckRe
             context.to.name
         ),
     )
-}
-
-/// Describes each relevant package whose version differs between two masters, as
-/// `PACKAGE FIRST and SECOND`.
-pub fn version_differences(first: &PackageFacts, second: &PackageFacts) -> Vec<String> {
-    let differ =
-        COMPARED_PACKAGES.iter().filter(|name| first.version(name) != second.version(name));
-    differ
-        .map(|name| {
-            format!(
-                "{name} {} and {}",
-                first.version(name).unwrap_or("none"),
-                second.version(name).unwrap_or("none")
-            )
-        })
-        .collect()
-}
-
-/// Returns whether a master with the `successor` packages can take over from one with the
-/// `predecessor` packages, or `None` if a MooseFS version is unknown.
-fn packages_allow_takeover(successor: &PackageFacts, predecessor: &PackageFacts) -> Option<bool> {
-    let version = |packages: &PackageFacts| {
-        packages.version("moosefs-master").and_then(parse_package_version)
-    };
-    Some(can_take_over_from(version(successor)?, version(predecessor)?))
-}
-
-/// Returns whether the MooseFS version on the switchover's target is known to read the metadata
-/// that the active master leaves.
-pub fn target_can_take_over(context: &CheckContext) -> bool {
-    let packages = |node: &Node| context.facts(node).map(|facts| &facts.packages);
-    let both = packages(context.to).zip(packages(context.from));
-    both.and_then(|(successor, predecessor)| packages_allow_takeover(successor, predecessor))
-        == Some(true)
-}
-
-/// Checks that the masters' package versions are equal or mutually compatible, and that the
-/// switchover can be reversed.
-///
-/// A system update is applied to the standby first and to the other master after a switchover. So
-/// the versions may differ, as long as each master can take over from the other.
-pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
-    let expected = "the same on both";
-    let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
-        return CheckResult::unreachable("a master", expected);
-    };
-
-    let from_packages = &from.packages;
-    let to_packages = &to.packages;
-    let differences = version_differences(from_packages, to_packages);
-    let forward = packages_allow_takeover(to_packages, from_packages);
-    let backward = packages_allow_takeover(from_packages, to_packages);
-    let compatible = forward == Some(true) && backward == Some(true);
-    if (differences.is_empty() || compatible)
-        && let Some(mut result) = check_metadata_format_reversible(context, context.to)
-    {
-        result.fix += ". Before a switchover without that command, run `mfsctl backup-meta`";
-        return result;
-    }
-
-    if differences.is_empty() {
-        return CheckResult::new(
-            true,
-            format!(
-                "moosefs-master {}",
-                from_packages.version("moosefs-master").unwrap_or("not installed")
-            ),
-            expected,
-            "",
-        );
-    }
-
-    let measured = differences.join("; ");
-    if compatible {
-        return CheckResult::passed_with_caveat(measured, "each can take over from the other");
-    }
-
-    let fix = if forward == Some(true) && backward == Some(false) {
-        let from = &context.from.name;
-        let to = &context.to.name;
-        // Without `--to` the upgrade stays in the inventory's release line, which the standby's
-        // version may have left.
-        let version = to_packages.version("moosefs-master").map_or("", upstream_version);
-        format!(
-            "`mfsctl upgrade masters --to {version}` switches over and upgrades {from} too: it \
-             cannot read what {to} will save, so there is no way back, and no standby until then. \
-             Before a switchover without that command, run `mfsctl backup-meta`"
-        )
-    } else {
-        let version = from_packages.version("moosefs-master").map_or("VERSION", upstream_version);
-        format!(
-            "`mfsctl upgrade masters --to {version}` upgrades {} first: it cannot read all that a \
-             newer master writes",
-            context.to.name
-        )
-    };
-    CheckResult::new(false, measured, expected, fix)
-}
-
-/// Returns a failed result if mfsmaster, when started on `node`, would save metadata that the
-/// running version cannot read. Returns `None` if it would not, or if a version is unknown.
-///
-/// This happens when a system update has replaced the packages while the old process keeps running.
-pub fn check_metadata_format_reversible(
-    context: &CheckContext,
-    node: &Node,
-) -> Option<CheckResult> {
-    let running_version = context.master_report()?.version;
-    let installed = context.facts(node)?.packages.version("moosefs-master")?;
-    if can_read_metadata_of(running_version, parse_package_version(installed)?) {
-        return None;
-    }
-
-    let name = &node.name;
-    let version = upstream_version(installed);
-    let fix = format!(
-        "`mfsctl upgrade masters --to {version}` backs up the metadata, then switches over: \
-         MooseFS {running_version} cannot read what {name} will save, so there is no way back"
-    );
-    let measured = format!("MooseFS {running_version} runs, {name} would start {version}");
-    Some(
-        CheckResult::new(
-            false,
-            measured,
-            "a version whose metadata the running version can read",
-            fix,
-        )
-        .with_name(CheckName::SameVersions),
-    )
-}
-
-/// Returns DRBD's common configuration without comments and without the authentication settings of
-/// other resources. Those resources may exist on one master only, or connect each master to a
-/// different machine.
-fn strip_other_resources_secret(common_conf: &str) -> String {
-    let is_ignored = |line: &&str| {
-        ["#", "cram-hmac-alg", "shared-secret"]
-            .iter()
-            .any(|start| line.trim_start().starts_with(start))
-    };
-    common_conf.lines().filter(|line| !is_ignored(line)).collect::<Vec<_>>().join("\n")
-}
-
-/// Checks that both masters have the same mfsmaster and DRBD configuration, HA script and virtual
-/// IP.
-pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
-    let expectation = "the same on both";
-    let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
-        return CheckResult::unreachable("a master", expectation);
-    };
-
-    let resource = ha_layout::drbd_resource_file(context.cluster);
-    // A master's configuration as a chunkserver or metalogger is specific to that node and is not
-    // compared.
-    let shared = [
-        moosefs_layout::MASTER_CFG,
-        moosefs_layout::EXPORTS_CFG,
-        moosefs_layout::TOPOLOGY_CFG,
-        ha_layout::DRBD_COMMON,
-        ha_layout::HA_SCRIPT,
-        resource.as_str(),
-    ];
-
-    let content = |facts: &HostFacts, path: &str| {
-        facts.files.content(path).map(|text| {
-            if path == ha_layout::DRBD_COMMON {
-                strip_other_resources_secret(text)
-            } else {
-                text.to_owned()
-            }
-        })
-    };
-
-    // If `provision` has updated only one master so far, each can still take over from the other.
-    let versions = content(from, ha_layout::HA_SCRIPT).zip(content(to, ha_layout::HA_SCRIPT));
-    let other_version =
-        versions.is_some_and(|(one, two)| script_generation(&one) != script_generation(&two));
-
-    // DRBD 8.4 and 9 need different resource files. The state of the replication shows whether the
-    // two are compatible.
-    let other_drbd =
-        from.drbd.is_drbd9().zip(to.drbd.is_drbd9()).is_some_and(|(one, two)| one != two);
-    let may_differ = |path: &str| {
-        (other_version && path == ha_layout::HA_SCRIPT) || (other_drbd && path == resource)
-    };
-    let differs = |path: &&str| content(from, path) != content(to, path) && !may_differ(path);
-    let mut differing: Vec<&str> = shared.into_iter().filter(differs).collect();
-
-    // If the next master had another virtual IP than the nodes know, they would not find it.
-    differing.extend(
-        configured_vip(from)
-            .zip(configured_vip(to))
-            .filter(|(one, other)| one != other)
-            .map(|_| ha_layout::HA_CONF),
-    );
-
-    let ok_message =
-        if other_version { "only the version of the HA agent differs" } else { "no difference" };
-    let fix = "`mfsctl provision --diff --dry-run` shows it, `mfsctl provision` corrects it";
-    CheckResult::fail_if_any("different", &differing, ok_message, expectation, fix)
 }
 
 /// Checks that mfsmaster on the standby did not reject its configuration in the last trial start.
@@ -503,7 +283,9 @@ pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
     // The file that mfsmaster is saving soon replaces an older one, so its size counts as free.
     // With large metadata, saving takes many minutes of each hour.
     let partial_save_size = files.get("metadata.mfs.back.tmp").map_or(0, |file| file.size);
-    let expected = format!("at least {} free", format_size(metadata_size * 2));
+    let required_bytes = metadata_size * 2;
+    let expected = format!("at least {} free", format_size(required_bytes));
+
     if let Some(space) = facts.ha_agent.space.as_ref().filter(|s| s.state == SpaceState::Full) {
         let fix = format!(
             "free or add space on {} first (`mfsctl grow --size all`): the reserve is used up",
@@ -517,25 +299,21 @@ pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
         );
     }
 
-    match facts.system.free.get(&context.cluster.mount_point).map(|free| free + partial_save_size) {
-        Some(free) => CheckResult::new(
-            free >= metadata_size * 2,
-            format!("{} free, metadata {}", format_size(free), format_size(metadata_size)),
-            expected,
-            format!(
-                "`mfsctl grow --size all` adds space to {0}; or delete old directories {0}/{1}/RUN \
-                 and {0}/{2}/TIME, and backups that are stored there",
-                context.cluster.mount_point,
-                moosefs_layout::VOLUME_REPLACED_DIR,
-                moosefs_layout::VOLUME_STATE_DIR
-            ),
-        ),
-        None => CheckResult::unknown(
-            "free space of the volume",
-            expected,
-            "check whether it is mounted (`mfsctl status`)",
-        ),
-    }
+    let Some(free) = facts.system.free.get(&context.cluster.mount_point) else {
+        let fix = "check whether it is mounted (`mfsctl status`)";
+        return CheckResult::unknown("free space of the volume", expected, fix);
+    };
+
+    let free = free + partial_save_size;
+    let measured = format!("{} free, metadata {}", format_size(free), format_size(metadata_size));
+    let fix = format!(
+        "`mfsctl grow --size all` adds space to {0}; or delete old directories {0}/{1}/RUN and \
+         {0}/{2}/TIME, and backups that are stored there",
+        context.cluster.mount_point,
+        moosefs_layout::VOLUME_REPLACED_DIR,
+        moosefs_layout::VOLUME_STATE_DIR
+    );
+    CheckResult::new(free >= required_bytes, measured, expected, fix)
 }
 
 /// Checks that the master's last hourly save of the metadata succeeded, or that there was none yet.

@@ -98,7 +98,8 @@ check_names! {
          worker, and must not be stopped on purpose. Otherwise nothing would start mfsmaster after \
          the restore.",
     // After a switchover, a restore or a stop.
-    OneMasterAnswers = "one-master-answers": "After the change, the MooseFS master must answer at the virtual IP.",
+    OneMasterAnswers = "one-master-answers":
+        "After the change, the MooseFS master must answer at the virtual IP.",
     TargetIsActive = "target-is-active":
         "After the change, the target master must be DRBD Primary, have the metadata volume \
          mounted, hold the virtual IP and run mfsmaster.",
@@ -116,7 +117,8 @@ check_names! {
                                              change must have reconnected to the master.",
     SessionsBack = "sessions-back": "Every client session that was connected before the change \
                                      must have reconnected to the master.",
-    ChunksNotWorse = "chunks-not-worse": "The number of missing chunks must not be higher than before the change.",
+    ChunksNotWorse = "chunks-not-worse":
+        "The number of missing chunks must not be higher than before the change.",
     ReplicationInSyncAgain = "replication-in-sync-again":
         "After the change, the active master must report DRBD as Connected and UpToDate on both \
          sides.",
@@ -239,7 +241,8 @@ check_names! {
     Memory = "memory":
         "A master should have at least 512 MiB of memory, and a node that has yet to load the \
          SELinux policy module should have 700 MiB. This check only warns.",
-    FreeSpace = "free-space": "Every node must have at least 200 MiB of free space under both / and /var.",
+    FreeSpace = "free-space":
+        "Every node must have at least 200 MiB of free space under both / and /var.",
     Addresses = "addresses":
         "Each node should have its inventory address as a static address and connect from it, \
          because masters and witnesses identify nodes by address. The masters should share a \
@@ -257,8 +260,10 @@ check_names! {
     MastersFit = "masters-fit":
         "Each started master must either run mfsmaster and hold the virtual IP, or be reported as \
          healthy by its HA agent.",
-    ChunkserversSeen = "chunkservers-seen": "Each started chunkserver must be connected to the master.",
-    MetaloggersSeen = "metaloggers-seen": "Each started metalogger must be connected to the master.",
+    ChunkserversSeen = "chunkservers-seen":
+        "Each started chunkserver must be connected to the master.",
+    MetaloggersSeen = "metaloggers-seen":
+        "Each started metalogger must be connected to the master.",
     MountsAnswer = "mounts-answer": "On each started client, every MooseFS mount must be mounted, \
                                      respond and be accepted by the master.",
 }

@@ -11,9 +11,8 @@ use crate::step::rollback;
 /// peer is not a Primary that mfsctl cannot reach.
 pub(super) fn check_restore_target_usable(context: &CheckContext) -> CheckResult {
     let expected = "its disk UpToDate; Primary, or able to get quorum";
-    if let Some(Err(refusal)) = context
-        .facts(context.to)
-        .map(|facts| rollback::refuse_if_rolled_back(&context.to.name, facts))
+    if let Some(facts) = context.facts(context.to)
+        && let Err(refusal) = rollback::refuse_if_rolled_back(&context.to.name, facts)
     {
         return CheckResult::new(false, refusal.found, expected, refusal.fix);
     }
@@ -24,10 +23,11 @@ pub(super) fn check_restore_target_usable(context: &CheckContext) -> CheckResult
         return CheckResult::unknown(&format!("the volume on {}", context.to.name), expected, fix);
     };
 
-    let passed = drbd.disk == DrbdDataState::UpToDate
-        && (drbd.role == DrbdResourceRole::Primary
-            || drbd.peer_role != DrbdResourceRole::Primary
-            || context.facts(context.from).is_some());
+    let has_unreachable_primary_peer = drbd.role != DrbdResourceRole::Primary
+        && drbd.peer_role == DrbdResourceRole::Primary
+        && context.facts(context.from).is_none();
+    let passed = drbd.disk == DrbdDataState::UpToDate && !has_unreachable_primary_peer;
+
     let measured =
         format!("{} is {}, {}, {}", context.to.name, drbd.role, drbd.connection, drbd.disk);
     let fix = "wait for the resync, or bring the other master back; if its disk is lost: `mfsctl \

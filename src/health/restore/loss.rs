@@ -9,10 +9,8 @@ use moosefs::metadata::{
 };
 use serde::Serialize;
 
-use super::{
-    NewestKnownChange, RestoreEvidence, RestoreSource, RestoreSourceKind, shows_history_extent,
-    version_after_last_change,
-};
+use super::history::{NewestKnownChange, shows_history_extent, version_after_last_change};
+use super::source::{RestoreEvidence, RestoreSource, RestoreSourceKind};
 
 /// The changes that a restore from the chosen source would lose.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -126,9 +124,10 @@ pub(super) fn describe_unconfirmed_end(
         .iter()
         .zip(reach)
         .filter(|(source, _)| source.current && source.is_volume_or_its_copy());
-    if !volumes.any(|(source, reach)| {
+    let volume_shows_last = volumes.any(|(source, reach)| {
         source.contents.as_ref().is_ok_and(|d| shows_last(d, reach.as_ref()))
-    }) {
+    });
+    if !volume_shows_last {
         return Some(format!(
             "the volume does not show what the last change was, and a metalogger may lack the last \
              second: changes after version {} may be missing; how many is not known",

@@ -6,7 +6,8 @@ use moosefs::metadata::{
     RestoreCandidate,
 };
 
-use super::{NewestKnownChange, RestoreSource};
+use super::history::NewestKnownChange;
+use super::source::RestoreSource;
 
 /// Explains why a source is used, could be used or is unusable. `is_extension` is `None` if the
 /// restore does not use the source, and otherwise tells whether it only adds changelogs to the
@@ -65,7 +66,10 @@ pub(super) fn explain_source_rating(
     if let Some(gap) = reach.missing {
         remarks.push(format!("it lacks changes {gap}, so later changes cannot be used"));
     }
-    let mixed_history = |name: &&String| matches!(directory.file(name).map(|f| &f.content), Some(FileSummary::Changelog(log)) if log.disordered > 0);
+    let mixed_history = |name: &&String| {
+        let content = directory.file(name).map(|file| &file.content);
+        matches!(content, Some(FileSummary::Changelog(log)) if log.disordered > 0)
+    };
     let (mixed_history, damaged): (Vec<&String>, Vec<&String>) =
         reach.doubtful.iter().partition(mixed_history);
     for name in mixed_history {

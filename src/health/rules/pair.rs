@@ -67,22 +67,7 @@ pub fn check_vip_holder(report: &ClusterReport, findings: &mut Findings) {
             );
         }
         many => {
-            let surplus_holder = many
-                .iter()
-                .find(|n| n.is_primary() == Some(false))
-                .filter(|_| many.iter().any(|n| n.is_primary() == Some(true)));
-            let fix = match surplus_holder
-                .and_then(|n| Some((&n.name, vip_ip_command_args(report, n)?)))
-            {
-                Some((name, address_args)) => format!(
-                    "{name} does not serve: run `mfsctl exec {name} -- ip address del \
-                     {address_args}`"
-                ),
-                None => "find out which master is serving, and remove the address from the other \
-                         one"
-                .to_owned(),
-            };
-
+            let fix = two_vip_holders_fix(report, many);
             findings.add_with_fix(
                 &pair::VIP_TWO,
                 CLUSTER,
@@ -92,6 +77,24 @@ pub fn check_vip_holder(report: &ClusterReport, findings: &mut Findings) {
             );
         }
     }
+}
+
+/// Returns the advice for two holders of the virtual IP. If only one of them is Primary, it names
+/// the command that removes the address from the other.
+fn two_vip_holders_fix(report: &ClusterReport, holders: &[&NodeView]) -> String {
+    let has_primary = holders.iter().any(|node| node.is_primary() == Some(true));
+    let secondary = holders.iter().find(|node| node.is_primary() == Some(false));
+
+    if has_primary
+        && let Some(node) = secondary
+        && let Some(address_args) = vip_ip_command_args(report, node)
+    {
+        let name = &node.name;
+        return format!(
+            "{name} does not serve: run `mfsctl exec {name} -- ip address del {address_args}`"
+        );
+    }
+    "find out which master is serving, and remove the address from the other one".to_owned()
 }
 
 /// Returns the advice for two Primaries, depending on how many of them hold the virtual IP.
@@ -113,8 +116,15 @@ pub fn check_single_primary(report: &ClusterReport, findings: &mut Findings) {
     if reachable_masters(report).all(|n| n.drbd.is_none()) {
         return;
     }
+
     let primaries: Vec<&NodeView> =
         reachable_masters(report).filter(|n| n.is_primary() == Some(true)).collect();
+    let sees_primary_peer = |node: &NodeView| {
+        node.drbd.as_ref().is_some_and(|drbd| drbd.peer_role == DrbdResourceRole::Primary)
+    };
+    let may_have_unseen_primary =
+        is_any_master_unreachable(report) || reachable_masters(report).any(sees_primary_peer);
+
     let expected = "exactly one Primary";
     match primaries.as_slice() {
         [primary] => findings.add_ok(
@@ -122,18 +132,12 @@ pub fn check_single_primary(report: &ClusterReport, findings: &mut Findings) {
             format!("is the only Primary of {}", report.resource),
             expected,
         ),
-        [] if is_any_master_unreachable(report)
-            || reachable_masters(report).any(|n| {
-                n.drbd.as_ref().is_some_and(|d| d.peer_role == DrbdResourceRole::Primary)
-            }) =>
-        {
-            findings.add(
-                &pair::DRBD_PRIMARY_UNSEEN,
-                CLUSTER,
-                format!("no reachable master is Primary of {}", report.resource),
-                expected,
-            )
-        }
+        [] if may_have_unseen_primary => findings.add(
+            &pair::DRBD_PRIMARY_UNSEEN,
+            CLUSTER,
+            format!("no reachable master is Primary of {}", report.resource),
+            expected,
+        ),
         [] => {
             let message = format!(
                 "neither master is Primary of {}: nothing serves metadata",
@@ -156,108 +160,105 @@ pub fn check_single_primary(report: &ClusterReport, findings: &mut Findings) {
 /// Reports masters on which DRBD is down or not fully connected, with the cause if the kernel log
 /// or the facts reveal it.
 pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
-    let standalone_count = reachable_masters(report)
-        .filter(|n| {
-            n.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)
-        })
-        .count();
     for node in reachable_masters(report) {
-        let Some(drbd) = &node.drbd else {
-            if node.volume_mounted == Some(true) {
-                let message = "the volume is mounted, but DRBD does not report its state";
-                findings.add(&pair::DRBD_CHANGING, &node.name, message, "Connected");
-            } else if node.vip_present.is_some() || node.volume_mounted.is_some() {
-                let fix = drbd::drbd_finding_fix(&pair::DRBD_DOWN, report, node);
-                findings.add_with_fix(
-                    &pair::DRBD_DOWN,
-                    &node.name,
-                    format!("DRBD resource {} is not up", report.resource),
-                    "Connected",
-                    fix,
-                );
-            }
-            continue;
-        };
-
-        let explanation = drbd::explain_connection_state(&drbd.connection);
-        let mut message =
-            format!("DRBD is {}: {}", drbd::format_connection_state(drbd), explanation.meaning);
-        let lost = report
-            .inventory_node(node)
-            .and_then(|inventory_node| stale_configured_address(inventory_node, &node.facts));
-        if let Some(lost) = lost.filter(|_| drbd.connection == DrbdConnectionState::StandAlone) {
-            message +=
-                &format!("; it still uses the address {lost}, which this machine no longer has");
-            let fix = "run `mfsctl provision`: it configures DRBD and the HA agent with the new \
-                       addresses";
-            findings.add_with_fix(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
-            continue;
+        match &node.drbd {
+            Some(drbd) => add_connection_finding(report, node, drbd, findings),
+            None => check_missing_drbd_state(report, node, findings),
         }
+    }
+}
 
-        // Only the side that refuses logs the reason. The other side may give up without a message.
-        let has_given_up = drbd.connection == DrbdConnectionState::StandAlone;
-        let any_kernel_message =
-            reachable_masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| has_given_up);
-        let refusal = diagnose_refused_connection(
-            drbd,
-            node.drbd_log.as_deref().or(any_kernel_message),
-            standalone_count > 1,
-            describe_incompatible_drbd_modules(report, false).is_some(),
+/// Reports a master for which DRBD shows no state, unless its other facts are unknown too.
+fn check_missing_drbd_state(report: &ClusterReport, node: &NodeView, findings: &mut Findings) {
+    if node.volume_mounted == Some(true) {
+        let message = "the volume is mounted, but DRBD does not report its state";
+        findings.add(&pair::DRBD_CHANGING, &node.name, message, "Connected");
+    } else if node.vip_present.is_some() || node.volume_mounted.is_some() {
+        let fix = drbd::drbd_finding_fix(&pair::DRBD_DOWN, report, node);
+        findings.add_with_fix(
+            &pair::DRBD_DOWN,
+            &node.name,
+            format!("DRBD resource {} is not up", report.resource),
+            "Connected",
+            fix,
         );
+    }
+}
 
-        let is_standalone = |peer: &&NodeView| {
-            peer.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)
-        };
-        if drbd.connection == DrbdConnectionState::WFConnection
-            && refusal.is_none()
-            && let Some(peer) = reachable_masters(report).find(is_standalone)
-        {
-            // DRBD 9 leaves one side waiting where the other one refuses it.
-            let message = format!(
-                "DRBD is {}: {} does not connect to it",
-                drbd::format_connection_state(drbd),
-                peer.name
-            );
-            findings.add_with_fix(
-                &pair::DRBD_WAITING,
-                &node.name,
-                message,
-                "Connected",
-                format!("see the finding about {}", peer.name),
-            );
-            continue;
-        }
+/// Returns whether a master's DRBD has stopped trying to connect.
+fn is_standalone(node: &NodeView) -> bool {
+    node.drbd.as_ref().is_some_and(|drbd| drbd.connection == DrbdConnectionState::StandAlone)
+}
 
-        let definition = refusal.or(explanation.definition);
-        if standalone_count > 1 && definition == Some(&pair::SPLIT_BRAIN) {
-            message += "; both masters are StandAlone: this may be a split brain";
+/// Adds the finding for the connection state of one master's DRBD resource.
+fn add_connection_finding(
+    report: &ClusterReport,
+    node: &NodeView,
+    drbd: &DrbdResource,
+    findings: &mut Findings,
+) {
+    let state = drbd::format_connection_state(drbd);
+    let explanation = drbd::explain_connection_state(&drbd.connection);
+    let mut message = format!("DRBD is {state}: {}", explanation.meaning);
+
+    if is_standalone(node)
+        && let Some(inventory_node) = report.inventory_node(node)
+        && let Some(lost) = stale_configured_address(inventory_node, &node.facts)
+    {
+        message += &format!("; it still uses the address {lost}, which this machine no longer has");
+        let fix = "run `mfsctl provision`: it configures DRBD and the HA agent with the new \
+                   addresses";
+        findings.add_with_fix(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
+        return;
+    }
+
+    // Only the side that refuses logs the reason. The other side may give up without a message.
+    let any_kernel_message = reachable_masters(report)
+        .find_map(|n| n.drbd_log.as_deref())
+        .filter(|_| is_standalone(node));
+    let both_standalone = reachable_masters(report).filter(|node| is_standalone(node)).count() > 1;
+    let refusal = diagnose_refused_connection(
+        drbd,
+        node.drbd_log.as_deref().or(any_kernel_message),
+        both_standalone,
+        describe_incompatible_drbd_modules(report, false).is_some(),
+    );
+
+    if drbd.connection == DrbdConnectionState::WFConnection
+        && refusal.is_none()
+        && let Some(peer) = reachable_masters(report).find(|peer| is_standalone(peer))
+    {
+        // DRBD 9 leaves one side waiting where the other one refuses it.
+        let message = format!("DRBD is {state}: {} does not connect to it", peer.name);
+        let fix = format!("see the finding about {}", peer.name);
+        findings.add_with_fix(&pair::DRBD_WAITING, &node.name, message, "Connected", fix);
+        return;
+    }
+
+    let definition = refusal.or(explanation.definition);
+    if both_standalone && definition == Some(&pair::SPLIT_BRAIN) {
+        message += "; both masters are StandAlone: this may be a split brain";
+    }
+    if drbd.out_of_sync_kib > 0 && explanation.severity > Severity::Ok {
+        message += &format!("; {} KiB differ", drbd.out_of_sync_kib);
+    }
+    if !drbd.connection.is_connected()
+        && let Some(log) = &node.drbd_log
+    {
+        message += &format!("; last kernel message: {log}");
+    }
+
+    match definition {
+        None if drbd.paused_by == Some(ResyncPauseReason::User) => {
+            let fix = drbd::drbd_finding_fix(&pair::DRBD_SYNC_PAUSED, report, node);
+            message += "; but the next resync would be paused";
+            findings.add_with_fix(&pair::DRBD_SYNC_PAUSED, &node.name, message, "Connected", fix);
+            findings.cap_last_severity(Severity::Notice);
         }
-        if drbd.out_of_sync_kib > 0 && explanation.severity > Severity::Ok {
-            message += &format!("; {} KiB differ", drbd.out_of_sync_kib);
-        }
-        if let (false, Some(log)) = (drbd.connection.is_connected(), &node.drbd_log) {
-            message += &format!("; last kernel message: {log}");
-        }
-        match definition {
-            None if drbd.paused_by == Some(ResyncPauseReason::User) => {
-                let fix = drbd::drbd_finding_fix(&pair::DRBD_SYNC_PAUSED, report, node);
-                findings.add_with_fix(
-                    &pair::DRBD_SYNC_PAUSED,
-                    &node.name,
-                    message + "; but the next resync would be paused",
-                    "Connected",
-                    fix,
-                );
-                findings.cap_last_severity(Severity::Notice);
-            }
-            None => findings.add_ok(&node.name, message, "Connected"),
-            Some(definition) => findings.add_with_fix(
-                definition,
-                &node.name,
-                message,
-                "Connected",
-                drbd::drbd_finding_fix(definition, report, node),
-            ),
+        None => findings.add_ok(&node.name, message, "Connected"),
+        Some(definition) => {
+            let fix = drbd::drbd_finding_fix(definition, report, node);
+            findings.add_with_fix(definition, &node.name, message, "Connected", fix);
         }
     }
 }
@@ -298,10 +299,10 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else { continue };
         let mut explanation = drbd::explain_disk_state(&drbd.disk);
-        if matches!(drbd.disk, DrbdDataState::Inconsistent | DrbdDataState::Outdated)
-            && drbd::explain_connection_state(&drbd.connection).definition
-                == Some(&pair::DRBD_SYNCING)
-        {
+        let is_behind = matches!(drbd.disk, DrbdDataState::Inconsistent | DrbdDataState::Outdated);
+        let is_syncing = drbd::explain_connection_state(&drbd.connection).definition
+            == Some(&pair::DRBD_SYNCING);
+        if is_behind && is_syncing {
             explanation.severity = Severity::Warning;
         }
 
@@ -309,13 +310,8 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
         match explanation.definition {
             None => findings.add_ok(&node.name, message, "UpToDate"),
             Some(definition) => {
-                findings.add_with_fix(
-                    definition,
-                    &node.name,
-                    message,
-                    "UpToDate",
-                    drbd::drbd_finding_fix(definition, report, node),
-                );
+                let fix = drbd::drbd_finding_fix(definition, report, node);
+                findings.add_with_fix(definition, &node.name, message, "UpToDate", fix);
                 findings.cap_last_severity(explanation.severity);
             }
         }
@@ -433,15 +429,12 @@ pub fn check_vip_on_primary(report: &ClusterReport, findings: &mut Findings) {
                 "virtual IP and metadata are on the same node",
                 expected,
             ),
-            Some(false) => findings.add_with_fix(
-                &pair::VIP_NOT_ON_PRIMARY,
-                &node.name,
-                format!(
+            Some(false) => {
+                let message = format!(
                     "holds {}, but is not Primary: clients connect to the wrong node",
                     report.vip
-                ),
-                expected,
-                match vip_ip_command_args(report, node) {
+                );
+                let fix = match vip_ip_command_args(report, node) {
                     Some(address_args) => {
                         format!(
                             "if no failover is in progress (`mfsctl ha status`), run `ip address \
@@ -453,8 +446,15 @@ pub fn check_vip_on_primary(report: &ClusterReport, findings: &mut Findings) {
                          failed"
                             .to_owned()
                     }
-                },
-            ),
+                };
+                findings.add_with_fix(
+                    &pair::VIP_NOT_ON_PRIMARY,
+                    &node.name,
+                    message,
+                    expected,
+                    fix,
+                );
+            }
             None => {}
         }
     }

@@ -129,6 +129,24 @@ pub(super) fn describe_incompatible_drbd_modules(
 /// Reports different or incompatible DRBD and MooseFS versions on the masters, and daemons that
 /// still run an older version than the installed one.
 pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
+    check_drbd_module_versions(report, findings);
+    check_master_package_versions(report, findings);
+    for (view, local) in report.local_states() {
+        check_running_daemon_versions(report, view, local, findings);
+    }
+
+    if findings.items.is_empty() {
+        findings.add_ok(
+            CLUSTER,
+            "the installed versions run, the same on both masters",
+            "one version",
+        );
+    }
+}
+
+/// Reports DRBD modules that differ between the masters, or are incompatible now or after the next
+/// boot.
+fn check_drbd_module_versions(report: &ClusterReport, findings: &mut Findings) {
     let expected = "the same on both masters";
     if let Some(message) = describe_incompatible_drbd_modules(report, false) {
         findings.add_with_fix(
@@ -158,7 +176,10 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
             |_| definition.fix.to_owned(),
         );
     }
+}
 
+/// Reports if the masters have different versions of moosefs-master installed.
+fn check_master_package_versions(report: &ClusterReport, findings: &mut Findings) {
     // Without `--to` the upgrade stays in the inventory's release line, which the newer version may
     // have left.
     let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
@@ -171,65 +192,65 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
         |l| l.installed.get("moosefs-master").map(String::as_str),
         upgrade,
     );
-    for (view, local) in report.local_states() {
-        let server = view
-            .has_role(NodeRole::Chunkserver)
-            .then(|| report.chunkserver(view).and_then(|s| s.version))
-            .flatten();
-        let logger = report.metalogger(view).filter(|_| view.has_role(NodeRole::Metalogger));
-        let master = report
-            .master_report()
-            .filter(|_| view.master_running == Some(true) && view.vip_present == Some(true));
-        let running = [
-            ("moosefs-chunkserver", server),
-            ("moosefs-metalogger", logger.map(|m| m.version)),
-            ("moosefs-master", master.map(|t| t.version)),
-        ];
+}
 
-        for (package, version) in running {
-            let installed = local.installed.get(package).and_then(|v| parse_package_version(v));
-            let (Some(version), Some(installed)) = (version, installed) else { continue };
-            if version < installed {
-                let daemon = package.trim_start_matches("moosefs-");
-                // Without a version an upgrade stays in the inventory's line, which the packages
-                // may have left.
-                let serving =
-                    report.master_report().map_or(installed, |master_report| master_report.version);
-                let fix = match daemon {
-                    "master" => old_master_process_fix(report, version, installed),
-                    // A nightly update may have reached only some machines.
-                    _ if serving < installed => {
-                        format!("`mfsctl upgrade all --to {installed}`: the masters come first")
-                    }
-                    "chunkserver" => format!(
-                        "`systemctl restart {package}` on the node, one chunkserver at a time, or \
-                         `mfsctl upgrade chunkservers --to {serving}`{}",
-                        super::moosefs::restart_caveat(report)
-                    ),
-                    _ => format!(
-                        "`systemctl restart {package}` on the node, or `mfsctl upgrade {daemon}s \
-                         --to {serving}`"
-                    ),
-                };
+/// Reports daemons on a node that run an older version than the installed one.
+fn check_running_daemon_versions(
+    report: &ClusterReport,
+    view: &NodeView,
+    local: &NodeLocalState,
+    findings: &mut Findings,
+) {
+    let server = view
+        .has_role(NodeRole::Chunkserver)
+        .then(|| report.chunkserver(view).and_then(|s| s.version))
+        .flatten();
+    let logger = report.metalogger(view).filter(|_| view.has_role(NodeRole::Metalogger));
+    let master = report
+        .master_report()
+        .filter(|_| view.master_running == Some(true) && view.vip_present == Some(true));
+    let running = [
+        ("moosefs-chunkserver", server),
+        ("moosefs-metalogger", logger.map(|m| m.version)),
+        ("moosefs-master", master.map(|t| t.version)),
+    ];
 
-                let message =
-                    format!("its {daemon} still runs {version}, but {installed} is installed");
-                findings.add_with_fix(
-                    &moosefs::OLD_PROCESS,
-                    &view.name,
-                    message,
-                    "the installed version",
-                    fix,
-                );
-            }
+    for (package, version) in running {
+        let installed = local.installed.get(package).and_then(|v| parse_package_version(v));
+        let (Some(version), Some(installed)) = (version, installed) else { continue };
+        if version >= installed {
+            continue;
         }
-    }
 
-    if findings.items.is_empty() {
-        findings.add_ok(
-            CLUSTER,
-            "the installed versions run, the same on both masters",
-            "one version",
+        let daemon = package.trim_start_matches("moosefs-");
+        // Without a version an upgrade stays in the inventory's line, which the packages
+        // may have left.
+        let serving =
+            report.master_report().map_or(installed, |master_report| master_report.version);
+        let fix = match daemon {
+            "master" => old_master_process_fix(report, version, installed),
+            // A nightly update may have reached only some machines.
+            _ if serving < installed => {
+                format!("`mfsctl upgrade all --to {installed}`: the masters come first")
+            }
+            "chunkserver" => format!(
+                "`systemctl restart {package}` on the node, one chunkserver at a time, or `mfsctl \
+                 upgrade chunkservers --to {serving}`{}",
+                super::disks::restart_caveat(report)
+            ),
+            _ => format!(
+                "`systemctl restart {package}` on the node, or `mfsctl upgrade {daemon}s --to \
+                 {serving}`"
+            ),
+        };
+
+        let message = format!("its {daemon} still runs {version}, but {installed} is installed");
+        findings.add_with_fix(
+            &moosefs::OLD_PROCESS,
+            &view.name,
+            message,
+            "the installed version",
+            fix,
         );
     }
 }

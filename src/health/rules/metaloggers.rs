@@ -1,12 +1,8 @@
-//! Health rules for metaloggers and clients: [`check_metaloggers_connected`],
-//! [`check_metalogger_copies`] and [`check_client_mounts`].
-
-use ::moosefs::protocol::ClientSession;
+//! Health rules for the metaloggers: [`check_metaloggers_connected`] and
+//! [`check_metalogger_copies`].
 
 use super::super::catalogue::moosefs;
 use super::super::{ClusterReport, Findings};
-use crate::fact::ha_agent::master_client_port;
-use crate::files::path;
 use crate::inventory::layout::moosefs::{RESTORE_IN_PROGRESS_FILE, port_for_metaloggers};
 use crate::inventory::model::NodeRole;
 
@@ -106,11 +102,14 @@ pub fn check_metalogger_copies(report: &ClusterReport, findings: &mut Findings) 
         let full_copy_age = copy.saved_age.unwrap_or(0);
         let has_gap =
             copy.oldest_age.is_some_and(|oldest| full_copy_age - oldest >= CHANGELOG_GAP_SECS);
+        let is_lagging = |behind: u64, age: i64| {
+            let is_significant = behind >= MIN_SIGNIFICANT_LAG_CHANGES;
+            let has_outlasted_grace = behind > 0 && age >= SMALL_LAG_GRACE_SECS;
+            age >= MAX_CHANGE_DELAY_SECS && (is_significant || has_outlasted_grace)
+        };
+
         match (behind, copy.change_age, copy.saved_version) {
-            (Some(behind), Some(age @ MAX_CHANGE_DELAY_SECS..), _)
-                if behind >= MIN_SIGNIFICANT_LAG_CHANGES
-                    || (behind > 0 && age >= SMALL_LAG_GRACE_SECS) =>
-            {
+            (Some(behind), Some(age), _) if is_lagging(behind, age) => {
                 let message = format!(
                     "its copy of the metadata is {behind} changes behind the master, and has \
                      received nothing for {age} s"
@@ -136,111 +135,6 @@ pub fn check_metalogger_copies(report: &ClusterReport, findings: &mut Findings) 
                 expected,
             ),
             (None, _, Some(_)) => {}
-        }
-    }
-}
-
-/// Reports expected client mounts that are missing, hang, or have no connected session on the
-/// master.
-pub fn check_client_mounts(report: &ClusterReport, findings: &mut Findings) {
-    for node in report.with_role(NodeRole::Client) {
-        for mount in &node.mounts {
-            let path = &mount.path;
-            if node.facts.mounts.has_automount_at(path) {
-                findings.add_ok(
-                    &node.name,
-                    format!("{path} is mounted on first access"),
-                    "mounted, with a session",
-                );
-                continue;
-            }
-
-            let session = report.session(node, path);
-            let live = session.is_some_and(|s| s.connections > 0);
-            if mount.responds == Some(false)
-                && session.is_some_and(ClientSession::is_directory_deleted)
-            {
-                let message = format!(
-                    "the directory mounted at {path} was deleted: processes see no files until it \
-                     is remounted"
-                );
-                // Without the directory the mount would only be unmounted, and programs would write
-                // to the system disk.
-                let directory = path::quote_path(mount.directory.as_bytes());
-                let fix = format!(
-                    "if {directory} is still missing, run `mfsctl trash restore {directory}`; then \
-                     `mfsctl client mount {}`",
-                    node.name
-                );
-                findings.add_with_fix(&moosefs::MOUNT_HANGS, &node.name, message, "an answer", fix);
-                continue;
-            }
-
-            if mount.responds == Some(false) {
-                let message =
-                    format!("{path} is mounted but does not answer: processes that use it hang");
-                findings.add(&moosefs::MOUNT_HANGS, &node.name, message, "an answer");
-                continue;
-            }
-
-            match (mount.mounted, report.master_report().is_some()) {
-                (Some(false), _) => findings.add(
-                    &moosefs::MOUNT_MISSING,
-                    &node.name,
-                    format!("{path} is not mounted"),
-                    "mounted",
-                ),
-                (None, true) if !live => {
-                    // The state of the mount is unknown, so do not advise unmounting it. It may be
-                    // absent, or it may work.
-                    let fix = "check that the node is up and has it mounted";
-                    let message = format!("the master sees no session of {path}");
-                    findings.add_with_fix(
-                        &moosefs::MOUNT_NO_SESSION,
-                        &node.name,
-                        message,
-                        "a session with a connection",
-                        fix,
-                    );
-                }
-                (Some(true), true) if session.is_none() && mount.served => {
-                    let message = format!(
-                        "{path} is mounted and served by the master, which sees {} at another \
-                         address",
-                        node.name
-                    );
-                    findings.add_ok(&node.name, message, "mounted, with a session");
-                }
-                (Some(true), true) if !live => {
-                    let message = format!(
-                        "{path} is mounted, but the master sees no connection from it: it hangs, \
-                         or belongs to another cluster"
-                    );
-                    let configured = report
-                        .inventory_node(node)
-                        .and_then(|node| node.mounts.iter().find(|mount| mount.path == *path));
-                    let port = configured
-                        .map_or_else(|| master_client_port(&report.inventory), |mount| mount.port);
-                    let fix = format!(
-                        "if the node reaches the virtual IP on port {port}, run `mfsctl client \
-                         umount {0} --path {path} && mfsctl client mount {0}`",
-                        node.name
-                    );
-                    findings.add_with_fix(
-                        &moosefs::MOUNT_NO_SESSION,
-                        &node.name,
-                        message,
-                        "a session with a connection",
-                        fix,
-                    );
-                }
-                (Some(true), true) => findings.add_ok(
-                    &node.name,
-                    format!("{path} is mounted and seen by the master"),
-                    "mounted, with a session",
-                ),
-                (None, _) | (Some(true), false) => {}
-            }
         }
     }
 }

@@ -1,0 +1,97 @@
+//! The health rule for the witnesses: [`check_witnesses`].
+
+use super::super::catalogue::ha_agent;
+use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
+use super::failover::reachable_masters;
+use crate::inventory::layout::high_availability::WITNESS_SOCKET;
+
+/// Returns whether a witness's vote service is installed but not running.
+pub fn is_vote_service_stopped(witness: &NodeView) -> bool {
+    let socket = witness.facts.units.get(WITNESS_SOCKET);
+    socket.exists() && !socket.is_active()
+}
+
+/// Reports stopped vote services, an active master that reaches no majority of the witnesses, and
+/// fewer than three witnesses.
+pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
+    check_witness_services(report, findings);
+    check_active_master_reaches_quorum(report, findings);
+    check_witness_count(report, findings);
+}
+
+/// Reports witnesses whose vote service is stopped.
+fn check_witness_services(report: &ClusterReport, findings: &mut Findings) {
+    let witnesses =
+        report.nodes.iter().filter(|node| report.inventory.ha.witnesses.contains(&node.name));
+    for node in witnesses.filter(|node| is_vote_service_stopped(node)) {
+        let message = "its witness service (mfs-witness.socket) is not running";
+        let fix = format!("run `mfsctl provision --limit {} --only witnesses`", node.name);
+        findings.add_with_fix(
+            &ha_agent::WITNESS_SILENT,
+            &node.name,
+            message,
+            "running on every witness",
+            fix,
+        );
+    }
+}
+
+/// Reports an active master that reaches no majority of the witnesses.
+fn check_active_master_reaches_quorum(report: &ClusterReport, findings: &mut Findings) {
+    // Witnesses that a standby cannot reach appear among the obstacles to its promotion.
+    for node in reachable_masters(report).filter(|n| n.is_primary() == Some(true)) {
+        let Some((answering, total)) = node.facts.ha_agent.witnesses else { continue };
+        let reaches_majority = answering * 2 > total;
+        if reaches_majority {
+            continue;
+        }
+
+        if node.facts.ha_agent.majority_in_doubt {
+            let message = format!("{answering} of {total} witnesses answered this master in time");
+            let fix = "check again in two minutes, after the master has queried the witnesses \
+                       again";
+            findings.add_with_fix(
+                &ha_agent::WITNESS_SILENT,
+                &node.name,
+                message,
+                "all answer",
+                fix,
+            );
+        } else {
+            let message = format!(
+                "{answering} of {total} witnesses answer, no quorum: if this master loses its peer \
+                 now, it freezes and then reboots"
+            );
+            findings.add(
+                &ha_agent::WITNESS_MAJORITY_LOST,
+                &node.name,
+                message,
+                "enough witnesses for quorum",
+            );
+        }
+    }
+}
+
+/// Reports a cluster without witnesses as a warning. One or two witnesses are enough for the loss
+/// of any one machine, so they only get a notice that says what a second failure would do.
+fn check_witness_count(report: &ClusterReport, findings: &mut Findings) {
+    let (count, witness) = match report.witnesses {
+        0 => {
+            let message = "there are no witnesses: if the active master fails, the standby does \
+                           not take over automatically";
+            return findings.add(&ha_agent::WITNESSES_FEW, CLUSTER, message, "1 or more");
+        }
+        1 => ("there is 1 witness", "the witness"),
+        2 => ("there are 2 witnesses", "a witness"),
+        count => {
+            return findings.add_ok(CLUSTER, format!("there are {count} witnesses"), "3 or more");
+        }
+    };
+
+    let message = format!(
+        "{count}: a master keeps serving if any one machine fails; if a master and {witness} are \
+         down together, the other master may stop until one of them is back"
+    );
+    findings.add(&ha_agent::WITNESSES_FEW, CLUSTER, message, "3 or more, to survive that too");
+    findings.cap_last_severity(Severity::Notice);
+}
