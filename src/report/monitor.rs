@@ -179,7 +179,8 @@ impl ProgressMonitor {
     #[cfg(test)]
     pub fn has_line(&self, title: &str) -> bool {
         let display = self.display.lock().unwrap_or_else(PoisonError::into_inner);
-        matches!(&*display, ProgressDisplay::Lines { last } if last.values().any(|line| line.title == title))
+        let ProgressDisplay::Lines { last } = &*display else { return false };
+        last.values().any(|line| line.title == title)
     }
 
     /// Masks secrets and control characters in text that may come from a node.

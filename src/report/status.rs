@@ -97,6 +97,7 @@ pub fn render_status(
     let wrap_width = usize::from(width.unwrap_or(100));
     let mut out = summary::render_summary(report, wrap_width);
     let verdict = format!("\n{}", render_verdict(report, findings));
+
     if !verbose && health::is_healthy(findings) {
         let free_lines = SCREEN_LINES.saturating_sub(out.lines().count() + verdict.lines().count());
         return out + &render_notices(findings, color, wrap_width, free_lines) + &verdict;
@@ -105,12 +106,10 @@ pub fn render_status(
     out += &render_tables(report, None, color, width, verbose);
     if verbose {
         out += &optional_stats::render_optional_stats(report, color, width);
-        for (title, text) in report
-            .records
-            .iter()
-            .flat_map(|records| records::describe_records(records, report.observed_at))
-        {
-            out += &wrap_paragraph(title, &text, wrap_width);
+        if let Some(records) = &report.records {
+            for (title, text) in records::describe_records(records, report.observed_at) {
+                out += &wrap_paragraph(title, &text, wrap_width);
+            }
         }
     }
     out + &render_findings(findings, color, wrap_width) + &verdict
@@ -137,13 +136,8 @@ fn render_tables(
     if !masters.is_empty() {
         let headers: Vec<&str> =
             ["master"].into_iter().chain(masters.iter().map(|node| node.name.as_str())).collect();
-        tables.push(render_table_within(
-            "",
-            &headers,
-            &pair::master_pair_rows(report, &masters),
-            color,
-            width,
-        ));
+        let rows = pair::master_pair_rows(report, &masters);
+        tables.push(render_table_within("", &headers, &rows, color, width));
     }
 
     for (title, headers, mut rows) in [
@@ -157,9 +151,9 @@ fn render_tables(
         ("Clients", members::client_headers(wide), members::client_rows(report, wide)),
     ] {
         rows.retain(|row| row.first().is_some_and(|(node, _)| is_shown(node)));
-        tables.extend(
-            (!rows.is_empty()).then(|| render_table_within(title, headers, &rows, color, width)),
-        );
+        if !rows.is_empty() {
+            tables.push(render_table_within(title, headers, &rows, color, width));
+        }
     }
     tables.iter().flat_map(|table| ["\n", table]).collect()
 }
@@ -233,8 +227,12 @@ pub(super) fn boolean_cell(
     expected: Option<bool>,
 ) -> TableCell {
     let Some(value) = value else { return unknown_cell() };
-    let tone = if expected == Some(value) { CellTone::Good } else { CellTone::Bad };
-    text_cell(if value { yes } else { no }, if expected.is_none() { CellTone::Plain } else { tone })
+    let tone = match expected {
+        None => CellTone::Plain,
+        Some(expected) if expected == value => CellTone::Good,
+        Some(_) => CellTone::Bad,
+    };
+    text_cell(if value { yes } else { no }, tone)
 }
 
 /// Renders the findings that are not ok, in the given order, each with its expected value and
@@ -262,11 +260,8 @@ fn render_finding_message(finding: &Finding, color: bool, width: usize) -> Strin
         sanitize_line(&finding.message),
         finding.id.unwrap_or(finding.rule)
     );
-    wrap_paragraph("  ", &text, width).replacen(
-        &label,
-        &colorize_by_severity(&label, finding.severity, color),
-        1,
-    )
+    let colored_label = colorize_by_severity(&label, finding.severity, color);
+    wrap_paragraph("  ", &text, width).replacen(&label, &colored_label, 1)
 }
 
 /// Wraps `label` in the ANSI colour (ECMA-48 SGR) of a severity if `color` is set.

@@ -220,8 +220,13 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_secret_survives(secret in "[A-Za-z0-9é,;=-]{4,30}", before in ".{0,20}", after in ".{0,20}") {
-            let masked = scrubber_for(&secret).scrub_output(&format!("{before}{}{after}", shell_quote(&secret)));
+        fn no_secret_survives(
+            secret in "[A-Za-z0-9é,;=-]{4,30}",
+            before in ".{0,20}",
+            after in ".{0,20}",
+        ) {
+            let output = format!("{before}{}{after}", shell_quote(&secret));
+            let masked = scrubber_for(&secret).scrub_output(&output);
             proptest::prop_assert!(!masked.contains(&secret), "{masked}");
         }
     }

@@ -9,6 +9,9 @@ use crate::inventory::model::NodeRole;
 use crate::report::format::{format_duration, format_number};
 use crate::report::table::CellTone;
 
+/// A metalogger that lags is not highlighted if it has received a change within this time.
+const RECENT_CHANGE_SECS: i64 = 60;
+
 pub const METALOGGER_HEADERS: &[&str] =
     &["node", "daemon", "connected", "version", "behind", "last change", "full copy"];
 
@@ -44,17 +47,16 @@ pub fn metalogger_row(report: &ClusterReport, node: &NodeView, wide: bool) -> Ve
     let connection = report.master_report().map(|_| report.metalogger(node));
     let copy = node.metalogger_copy.as_ref();
     let age = |seconds: i64| format_duration(u64::try_from(seconds).unwrap_or(0));
-    let behind = match (
-        copy.and_then(|c| {
-            report.master_report().and_then(|t| c.changes_behind(t.info.metadata_version))
-        }),
-        copy,
-    ) {
+
+    let changes_behind =
+        copy.and_then(|copy| copy.changes_behind(report.master_report()?.info.metadata_version));
+    let behind = match (changes_behind, copy) {
         (Some(0), _) => text_cell("0", CellTone::Good),
-        (Some(changes), Some(copy)) => text_cell(
-            format_number(changes),
-            if copy.change_age.is_some_and(|a| a < 60) { CellTone::Plain } else { CellTone::Warn },
-        ),
+        (Some(changes), Some(copy)) => {
+            let is_receiving = copy.change_age.is_some_and(|age| age < RECENT_CHANGE_SECS);
+            let tone = if is_receiving { CellTone::Plain } else { CellTone::Warn };
+            text_cell(format_number(changes), tone)
+        }
         (None, Some(copy)) if copy.next_change.is_none() => text_cell("no copy", CellTone::Warn),
         _ => unknown_cell(),
     };
@@ -91,46 +93,56 @@ pub fn client_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
     let mut rows = Vec::new();
     for node in report.with_role(NodeRole::Client) {
         for mount in &node.mounts {
-            let session = report.session(node, &mount.path);
-            let id = match session {
-                None if report.master_report().is_none() => unknown_cell(),
-                // The mount works, but the master sees its client at another address.
-                None if mount.served => dash_cell(),
-                None => text_cell("NONE", CellTone::Bad),
-                Some(s) => text_cell(
-                    s.id.to_string(),
-                    if s.connections == 0 { CellTone::Warn } else { CellTone::Good },
-                ),
-            };
-
-            let session_cell = |format: fn(&ClientSession) -> String| {
-                session.map_or_else(dash_cell, |s| text_cell(format(s), CellTone::Plain))
-            };
-            let mut row = vec![
-                text_cell(&node.name, CellTone::Plain),
-                text_cell(&mount.path, CellTone::Plain),
-                text_cell(&mount.directory, CellTone::Plain),
-                mount_state_cell(mount),
-                session_cell(|s| s.version.to_string()),
-                match session {
-                    Some(s) => last_seen_cell(report, s),
-                    // The narrow layout has no session column, so this cell shows the missing
-                    // session.
-                    None => id.clone(),
-                },
-                session_cell(|s| format_number(s.operations.1)),
-            ];
-
-            if wide {
-                row.insert(4, id);
-                row.push(session_cell(|s| format_number(s.operations.0)));
-                row.push(session_cell(|s| format_number(u64::from(s.open_files))));
-                row.push(text_cell(node.address.to_string(), CellTone::Dim));
-            }
-            rows.push(row);
+            rows.push(client_row(report, node, mount, wide));
         }
     }
     rows
+}
+
+/// Returns the row of one mount of a client.
+fn client_row(
+    report: &ClusterReport,
+    node: &NodeView,
+    mount: &MountView,
+    wide: bool,
+) -> Vec<TableCell> {
+    let session = report.session(node, &mount.path);
+    let id = match session {
+        None if report.master_report().is_none() => unknown_cell(),
+        // The mount works, but the master sees its client at another address.
+        None if mount.served => dash_cell(),
+        None => text_cell("NONE", CellTone::Bad),
+        Some(s) => text_cell(
+            s.id.to_string(),
+            if s.connections == 0 { CellTone::Warn } else { CellTone::Good },
+        ),
+    };
+
+    let session_cell = |format: fn(&ClientSession) -> String| {
+        session.map_or_else(dash_cell, |s| text_cell(format(s), CellTone::Plain))
+    };
+    let mut row = vec![
+        text_cell(&node.name, CellTone::Plain),
+        text_cell(&mount.path, CellTone::Plain),
+        text_cell(&mount.directory, CellTone::Plain),
+        mount_state_cell(mount),
+        session_cell(|s| s.version.to_string()),
+        match session {
+            Some(s) => last_seen_cell(report, s),
+            // The narrow layout has no session column, so this cell shows the missing
+            // session.
+            None => id.clone(),
+        },
+        session_cell(|s| format_number(s.operations.1)),
+    ];
+
+    if wide {
+        row.insert(4, id);
+        row.push(session_cell(|s| format_number(s.operations.0)));
+        row.push(session_cell(|s| format_number(u64::from(s.open_files))));
+        row.push(text_cell(node.address.to_string(), CellTone::Dim));
+    }
+    row
 }
 
 /// Returns the cell that shows whether a mount is mounted, missing or hanging.

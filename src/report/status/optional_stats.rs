@@ -2,7 +2,8 @@
 //! own checks. The entry point is [`render_optional_stats`].
 
 use moosefs::protocol::{
-    ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, OptionalStats, QuotaUsage,
+    ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, MissingChunks, OptionalStats,
+    QuotaUsage, StorageClass,
 };
 
 use super::storage::{render_usage_bar, usage_tone};
@@ -21,6 +22,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
     let table = |title: &str, headers: &[&str], rows: &[Vec<TableCell>]| {
         format!("\n{}", render_table_within(title, headers, rows, color, width))
     };
+
     let (headers, rows) = goal_matrix_table(&master.chunks);
     let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
     let mut out = table("Chunks by goal (rows) and existing replicas (columns)", &headers, &rows);
@@ -31,36 +33,7 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
         let used = classes
             .iter()
             .filter(|c| c.files > 0 || c.directories > 0 || c.under + c.exact + c.over > 0);
-        let rows: Vec<Vec<TableCell>> = used
-            .map(|c| {
-                vec![
-                    text_cell(&c.name, CellTone::Plain),
-                    text_cell(
-                        c.archive_ec.map_or_else(
-                            || c.copies.to_string(),
-                            |ec| format!("{}, archived {ec}", c.copies),
-                        ),
-                        CellTone::Plain,
-                    ),
-                    match c.keep_fulfillment {
-                        ClassFulfillment::Yes => text_cell("yes", CellTone::Good),
-                        ClassFulfillment::No => text_cell("NO: too few servers", CellTone::Bad),
-                        ClassFulfillment::NoSpace => text_cell("NO: no space", CellTone::Bad),
-                        ClassFulfillment::Overloaded => {
-                            text_cell("not now: overloaded", CellTone::Warn)
-                        }
-                    },
-                    text_cell(format_number(u64::from(c.files)), CellTone::Plain),
-                    text_cell(format_number(u64::from(c.directories)), CellTone::Plain),
-                    text_cell(
-                        format_number(c.under),
-                        if c.under == 0 { CellTone::Plain } else { CellTone::Warn },
-                    ),
-                    text_cell(format_number(c.exact), CellTone::Plain),
-                    text_cell(format_number(c.over), CellTone::Plain),
-                ]
-            })
-            .collect();
+        let rows: Vec<Vec<TableCell>> = used.map(storage_class_row).collect();
         let headers =
             ["class", "replicas", "achievable", "files", "directories", "under", "exact", "over"];
         out += &table("Storage classes in use", &headers, &rows);
@@ -75,50 +48,79 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
         );
     }
 
-    out += "\n";
-    out += &wrap_paragraph(
-        "Check of all files: ",
-        &describe_file_check_loop(&master.optional_stats, report.observed_at),
-        wrap_width,
-    );
-    out += &wrap_paragraph(
-        "Chunk replication: ",
-        &describe_chunk_loop(&master.optional_stats, report.observed_at),
-        wrap_width,
-    );
-    if let Some(missing) = &master.optional_stats.missing {
-        let named: Vec<String> = missing
-            .first
-            .iter()
-            .take(MAX_LISTED_MISSING_CHUNKS)
-            .map(|m| format!("{:016X} (inode {}, index {})", m.chunk, m.inode, m.index))
-            .collect();
-        let rest = if missing.listed > MAX_LISTED_MISSING_CHUNKS {
-            format!(" and {} more", missing.listed - MAX_LISTED_MISSING_CHUNKS)
-        } else {
-            String::new()
-        };
-        let text = if named.is_empty() {
-            "none listed yet: the check of all files has not reached them".to_owned()
-        } else {
-            named.join(", ") + &rest
-        };
-        out += &wrap_paragraph("Missing chunks: ", &text, wrap_width);
+    out + "\n" + &render_master_checks(&master.optional_stats, report.observed_at, wrap_width)
+}
+
+/// Returns the row of one storage class: its replicas, whether they are achievable, and its usage.
+fn storage_class_row(class: &StorageClass) -> Vec<TableCell> {
+    let replicas = match class.archive_ec {
+        Some(erasure_code) => format!("{}, archived {erasure_code}", class.copies),
+        None => class.copies.to_string(),
+    };
+    let achievable = match class.keep_fulfillment {
+        ClassFulfillment::Yes => text_cell("yes", CellTone::Good),
+        ClassFulfillment::No => text_cell("NO: too few servers", CellTone::Bad),
+        ClassFulfillment::NoSpace => text_cell("NO: no space", CellTone::Bad),
+        ClassFulfillment::Overloaded => text_cell("not now: overloaded", CellTone::Warn),
+    };
+    let under_goal_tone = if class.under == 0 { CellTone::Plain } else { CellTone::Warn };
+
+    vec![
+        text_cell(&class.name, CellTone::Plain),
+        text_cell(replicas, CellTone::Plain),
+        achievable,
+        text_cell(format_number(u64::from(class.files)), CellTone::Plain),
+        text_cell(format_number(u64::from(class.directories)), CellTone::Plain),
+        text_cell(format_number(class.under), under_goal_tone),
+        text_cell(format_number(class.exact), CellTone::Plain),
+        text_cell(format_number(class.over), CellTone::Plain),
+    ]
+}
+
+/// Renders the results of the master's own checks, and the statistics that could not be decoded.
+fn render_master_checks(stats: &OptionalStats, now: i64, width: usize) -> String {
+    let mut out =
+        wrap_paragraph("Check of all files: ", &describe_file_check_loop(stats, now), width);
+    out += &wrap_paragraph("Chunk replication: ", &describe_chunk_loop(stats, now), width);
+
+    if let Some(missing) = &stats.missing {
+        out += &wrap_paragraph("Missing chunks: ", &describe_missing_chunks(missing), width);
     }
 
-    if !master.optional_stats.missing_files.is_empty() {
-        let files = master.optional_stats.missing_files.join(", ");
+    if !stats.missing_files.is_empty() {
+        let files = stats.missing_files.join(", ");
         out += &wrap_paragraph(
             "Files with missing chunks: ",
             &format!("{files}; `mfsctl file check` names all"),
-            wrap_width,
+            width,
         );
     }
 
-    for reason in &master.optional_stats.decode_errors {
-        out += &wrap_paragraph("Could not decode: ", reason, wrap_width);
+    for reason in &stats.decode_errors {
+        out += &wrap_paragraph("Could not decode: ", reason, width);
     }
     out
+}
+
+/// Names the first missing chunks, and counts the rest.
+fn describe_missing_chunks(missing: &MissingChunks) -> String {
+    let named: Vec<String> = missing
+        .first
+        .iter()
+        .take(MAX_LISTED_MISSING_CHUNKS)
+        .map(|m| format!("{:016X} (inode {}, index {})", m.chunk, m.inode, m.index))
+        .collect();
+    let rest = if missing.listed > MAX_LISTED_MISSING_CHUNKS {
+        format!(" and {} more", missing.listed - MAX_LISTED_MISSING_CHUNKS)
+    } else {
+        String::new()
+    };
+
+    if named.is_empty() {
+        "none listed yet: the check of all files has not reached them".to_owned()
+    } else {
+        named.join(", ") + &rest
+    }
 }
 
 /// Describes whether the master has finished counting chunks, or is still processing chunkservers
@@ -149,16 +151,17 @@ pub fn goal_matrix_table(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<TableCel
     let mut headers = vec!["goal".to_owned()];
     headers.extend((0..=max_copies).map(number));
 
-    let cell = |goal: usize, copies: usize, count: u32| match (goal, copies, count) {
-        (_, _, 0) => dash_cell(),
-        (1.., 0, n) => text_cell(format_number(u64::from(n)), CellTone::Bad),
-        (goal @ 2.., copies, n) if copies < goal => {
-            text_cell(format_number(u64::from(n)), CellTone::Warn)
+    let cell = |goal: usize, copies: usize, count: u32| {
+        if count == 0 {
+            return dash_cell();
         }
-        (goal @ 1.., copies, n) if copies == goal => {
-            text_cell(format_number(u64::from(n)), CellTone::Good)
-        }
-        (_, _, n) => text_cell(format_number(u64::from(n)), CellTone::Plain),
+        let tone = match goal {
+            1.. if copies == 0 => CellTone::Bad,
+            2.. if copies < goal => CellTone::Warn,
+            1.. if copies == goal => CellTone::Good,
+            _ => CellTone::Plain,
+        };
+        text_cell(format_number(u64::from(count)), tone)
     };
 
     let rows = table.iter().enumerate().filter(|(_, row)| row.iter().any(|n| *n > 0)).map(

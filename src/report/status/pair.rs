@@ -19,62 +19,13 @@ pub fn master_pair_rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Ve
     type PairCellReader = fn(&ClusterReport, &NodeView) -> TableCell;
     let rows: [(&str, PairCellReader); 9] = [
         ("reachable", |_, n| boolean_cell(Some(n.reachable), "yes", "NO", Some(true))),
-        ("virtual IP", |r, n| match n.vip_present {
-            Some(true) => text_cell(
-                r.vip.to_string(),
-                if n.is_primary() == Some(false) { CellTone::Bad } else { CellTone::Good },
-            ),
-            Some(false) => dash_cell(),
-            None => unknown_cell(),
-        }),
+        ("virtual IP", vip_cell),
         ("DRBD role", |_, n| drbd_cell(n, |d| text_cell(d.role.as_str(), CellTone::Plain))),
-        ("DRBD data", |_, n| {
-            drbd_cell(n, |d| {
-                text_cell(
-                    d.disk.as_str(),
-                    severity_tone(drbd::explain_disk_state(&d.disk).severity),
-                )
-            })
-        }),
-        ("DRBD connection", |_, n| {
-            drbd_cell(n, |d| {
-                text_cell(
-                    drbd::format_connection_state(d),
-                    severity_tone(drbd::explain_connection_state(&d.connection).severity),
-                )
-            })
-        }),
-        ("metadata volume", |_, n| {
-            let cell = boolean_cell(n.volume_mounted, "mounted", "not mounted", n.is_primary());
-            let Some(space) = n
-                .agent
-                .as_ref()
-                .and_then(|a| a.space.as_ref())
-                .filter(|_| n.volume_mounted == Some(true))
-            else {
-                return cell;
-            };
-            let text = format!("{}, {} MiB free", cell.0, space.free_mib);
-            match space.state {
-                SpaceState::Ok => (text, cell.1),
-                SpaceState::Low => text_cell(text, CellTone::Warn),
-                SpaceState::Full => text_cell(format!("{text}: FULL"), CellTone::Bad),
-            }
-        }),
-        ("MooseFS master", |_, n| {
-            let cell = boolean_cell(n.master_running, "running", "stopped", n.is_primary());
-            if n.master_enabled == Some(true) {
-                text_cell(cell.0 + ", starts at boot", CellTone::Bad)
-            } else {
-                cell
-            }
-        }),
-        ("metadata version", |r, n| match r.master_report() {
-            Some(master) if n.master_running == Some(true) && n.vip_present != Some(false) => {
-                text_cell(format_number(master.info.metadata_version), CellTone::Plain)
-            }
-            _ => dash_cell(),
-        }),
+        ("DRBD data", |_, n| drbd_cell(n, drbd_data_cell)),
+        ("DRBD connection", |_, n| drbd_cell(n, drbd_connection_cell)),
+        ("metadata volume", |_, n| metadata_volume_cell(n)),
+        ("MooseFS master", |_, n| mfsmaster_cell(n)),
+        ("metadata version", metadata_version_cell),
         ("HA agent", |_, n| {
             n.agent.as_ref().map_or_else(unknown_cell, |a| {
                 text_cell(&a.note, if a.is_ready() { CellTone::Good } else { CellTone::Bad })
@@ -98,6 +49,65 @@ pub fn master_pair_rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Ve
     let is_group_commit_known = report.group_commit_statuses().next().is_some();
     let rows = rows.iter().chain(group_commit_rows.iter().filter(|_| is_group_commit_known));
     rows.map(|(name, cell)| named_row(name, masters.iter().map(|n| cell(report, n)))).collect()
+}
+
+/// Returns the cell that shows the virtual IP on its holder. It is marked as bad on a Secondary.
+fn vip_cell(report: &ClusterReport, node: &NodeView) -> TableCell {
+    match node.vip_present {
+        Some(true) => text_cell(
+            report.vip.to_string(),
+            if node.is_primary() == Some(false) { CellTone::Bad } else { CellTone::Good },
+        ),
+        Some(false) => dash_cell(),
+        None => unknown_cell(),
+    }
+}
+
+fn drbd_data_cell(resource: &DrbdResource) -> TableCell {
+    let severity = drbd::explain_disk_state(&resource.disk).severity;
+    text_cell(resource.disk.as_str(), severity_tone(severity))
+}
+
+fn drbd_connection_cell(resource: &DrbdResource) -> TableCell {
+    let severity = drbd::explain_connection_state(&resource.connection).severity;
+    text_cell(drbd::format_connection_state(resource), severity_tone(severity))
+}
+
+/// Returns the cell that shows whether the metadata volume is mounted, and its free space.
+fn metadata_volume_cell(node: &NodeView) -> TableCell {
+    let (text, tone) =
+        boolean_cell(node.volume_mounted, "mounted", "not mounted", node.is_primary());
+    let space = node.agent.as_ref().and_then(|agent| agent.space.as_ref());
+    let Some(space) = space.filter(|_| node.volume_mounted == Some(true)) else {
+        return (text, tone);
+    };
+
+    let text = format!("{text}, {} MiB free", space.free_mib);
+    match space.state {
+        SpaceState::Ok => (text, tone),
+        SpaceState::Low => text_cell(text, CellTone::Warn),
+        SpaceState::Full => text_cell(format!("{text}: FULL"), CellTone::Bad),
+    }
+}
+
+/// Returns the cell that shows whether mfsmaster runs. It is marked as bad if it starts at boot.
+fn mfsmaster_cell(node: &NodeView) -> TableCell {
+    let cell = boolean_cell(node.master_running, "running", "stopped", node.is_primary());
+    if node.master_enabled == Some(true) {
+        text_cell(cell.0 + ", starts at boot", CellTone::Bad)
+    } else {
+        cell
+    }
+}
+
+/// Returns the cell with the metadata version, or a dash for a master that does not serve.
+fn metadata_version_cell(report: &ClusterReport, node: &NodeView) -> TableCell {
+    match report.master_report() {
+        Some(master) if node.master_running == Some(true) && node.vip_present != Some(false) => {
+            text_cell(format_number(master.info.metadata_version), CellTone::Plain)
+        }
+        _ => dash_cell(),
+    }
 }
 
 /// Returns the cell for a property of group commit: a dash if it has no value, and `?` if the node

@@ -12,8 +12,31 @@ use crate::report::format::{format_bytes, format_ms_as_seconds, format_number, s
 /// Returns a label and a description for the last backup, rehearsal, switchover and drill. If one
 /// is unknown, its description states where it was searched for or how to run one.
 pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static str, String)> {
+    let backup = describe_last_backup(records, now);
+    let rehearsal = describe_last_rehearsal(records, now);
+    let has_backup_job =
+        records.jobs.iter().any(|status| matches!(status.job.task, JobTask::Backup(_)));
+
+    let mut lines = describe_scheduled_jobs(&records.jobs, now);
+    if has_backup_job {
+        if records.backup.is_some() {
+            lines.push(("Last backup from this machine: ", backup));
+        }
+        if records.rehearsal.is_some() {
+            lines.push(("Last test restore from this machine: ", rehearsal));
+        }
+    } else {
+        lines.extend([("Last backup: ", backup), ("Last test restore: ", rehearsal)]);
+    }
+
+    lines.push(("Last switchover: ", describe_last_switchover(records, now)));
+    lines.push(("Last drill: ", describe_last_drill(records, now)));
+    lines
+}
+
+fn describe_last_backup(records: &OperationRecords, now: i64) -> String {
     let backups = sanitize_line(&records.backup_location);
-    let backup = match &records.backup {
+    match &records.backup {
         None => format!("none known (only backups made on this machine are known: {backups})"),
         Some(last) => {
             let degraded = if last.degraded.is_empty() {
@@ -29,9 +52,12 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
                 last.node
             ))
         }
-    };
+    }
+}
 
-    let rehearsal = match &records.rehearsal {
+fn describe_last_rehearsal(records: &OperationRecords, now: i64) -> String {
+    let backups = sanitize_line(&records.backup_location);
+    match &records.rehearsal {
         None => format!(
             "none known on this machine ({backups}); `mfsctl restore-meta --rehearse` runs one"
         ),
@@ -47,9 +73,11 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
                 last.node
             ))
         }
-    };
+    }
+}
 
-    let switchover = match &records.switchover {
+fn describe_last_switchover(records: &OperationRecords, now: i64) -> String {
+    match &records.switchover {
         None => format!(
             "none known in the history of {}",
             sanitize_line(&records.switchover_sources.join(", "))
@@ -61,9 +89,11 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
             last.to,
             describe_gap_and_result(last.gap_ms, &last.result)
         )),
-    };
+    }
+}
 
-    let drill = match &records.drill {
+fn describe_last_drill(records: &OperationRecords, now: i64) -> String {
+    match &records.drill {
         None => "none known; `mfsctl drill` tests that the standby takes over".to_owned(),
         Some(last) => {
             let kind = if last.crash { ", with a crash" } else { "" };
@@ -73,23 +103,7 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
                 describe_gap_and_result(last.gap_ms, &last.result)
             ))
         }
-    };
-
-    let mut lines = describe_scheduled_jobs(&records.jobs, now);
-    if records.jobs.iter().any(|status| matches!(status.job.task, JobTask::Backup(_))) {
-        lines.extend(records.backup.as_ref().map(|_| ("Last backup from this machine: ", backup)));
-        lines.extend(
-            records
-                .rehearsal
-                .as_ref()
-                .map(|_| ("Last test restore from this machine: ", rehearsal)),
-        );
-    } else {
-        lines.extend([("Last backup: ", backup), ("Last test restore: ", rehearsal)]);
     }
-
-    lines.extend([("Last switchover: ", switchover), ("Last drill: ", drill)]);
-    lines
 }
 
 /// Returns the age of the last successful run of each kind in one line, or `None` if there has been
@@ -105,10 +119,11 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
             .max()
     };
 
-    let backup = manual(
-        records.backup.as_ref().filter(|last| last.degraded.is_empty()).map(|last| &last.time),
-    );
+    let complete_backup = records.backup.as_ref().filter(|last| last.degraded.is_empty());
+    let backup = manual(complete_backup.map(|last| &last.time));
     let test_restore = manual(records.rehearsal.as_ref().map(|last| &last.time));
+    let passed_drill =
+        records.drill.as_ref().filter(|last| last.result == RunResult::Done.as_str());
     let times = [
         ("backup", backup.max(scheduled(|task| matches!(task, JobTask::Backup(_))))),
         (
@@ -116,16 +131,7 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
             test_restore.max(scheduled(|task| matches!(task, JobTask::TestRestore(_)))),
         ),
         ("verification", scheduled(|task| matches!(task, JobTask::Verify { .. }))),
-        (
-            "drill",
-            manual(
-                records
-                    .drill
-                    .as_ref()
-                    .filter(|last| last.result == RunResult::Done.as_str())
-                    .map(|last| &last.time),
-            ),
-        ),
+        ("drill", manual(passed_drill.map(|last| &last.time))),
     ];
 
     let parts: Vec<String> = times

@@ -64,14 +64,12 @@ fn disk_row(
     disk: &ChunkserverDisk,
     wide: bool,
 ) -> Vec<TableCell> {
-    let state = match disk {
-        ChunkserverDisk { invalid: true, .. } | ChunkserverDisk { damaged: true, .. } => {
-            CellTone::Bad
-        }
-        ChunkserverDisk { marked_for_removal: true, .. }
-        | ChunkserverDisk { scanning: true, .. }
-        | ChunkserverDisk { last_error: Some(_), .. } => CellTone::Warn,
-        _ => CellTone::Good,
+    let state = if disk.invalid || disk.damaged {
+        CellTone::Bad
+    } else if disk.marked_for_removal || disk.scanning || disk.last_error.is_some() {
+        CellTone::Warn
+    } else {
+        CellTone::Good
     };
 
     let error = disk.last_error.map_or_else(dash_cell, |e| {
@@ -148,36 +146,28 @@ fn chunkserver_row(
     });
     let used =
         format!("{} of {}", format_percent(server.used, server.total), format_bytes(server.total));
+    let usage = if wide {
+        let bar = render_usage_bar(server.used, server.total, 10);
+        (format!("{bar} {used}"), usage_tone(server.used, server.total))
+    } else {
+        text_cell(used, CellTone::Plain)
+    };
+
     let mut row = vec![
         text_cell(name, CellTone::Plain),
         text_cell(format!("{} {}", server.id, server.labels).trim_end(), CellTone::Plain),
         version,
         state,
         disks,
-        if wide {
-            (
-                format!("{} {used}", render_usage_bar(server.used, server.total, 10)),
-                usage_tone(server.used, server.total),
-            )
-        } else {
-            text_cell(used, CellTone::Plain)
-        },
+        usage,
         text_cell(format_number(u64::from(server.chunks)), CellTone::Plain),
     ];
 
     if wide {
-        row.push(text_cell(
-            server.errors.to_string(),
-            if server.errors == 0 { CellTone::Plain } else { CellTone::Warn },
-        ));
-        row.push(text_cell(
-            describe_load(server),
-            if server.load == ChunkserverLoad::Overloaded {
-                CellTone::Warn
-            } else {
-                CellTone::Plain
-            },
-        ));
+        let warn_if = |condition| if condition { CellTone::Warn } else { CellTone::Plain };
+        let is_overloaded = server.load == ChunkserverLoad::Overloaded;
+        row.push(text_cell(server.errors.to_string(), warn_if(server.errors > 0)));
+        row.push(text_cell(describe_load(server), warn_if(is_overloaded)));
         row.push(text_cell(server.address.to_string(), CellTone::Dim));
     }
     row

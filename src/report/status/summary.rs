@@ -15,36 +15,31 @@ pub fn render_summary(report: &ClusterReport, width: usize) -> String {
         || "mfsmaster does not answer".to_owned(),
         |master| format!("MooseFS {}", master.version),
     );
+
+    let replication = pair::describe_running_sync(report).or_else(|| describe_replication(report));
+    let chunkservers = count_connected(report, NodeRole::Chunkserver, |node| {
+        report.is_chunkserver_connected(node)
+    });
+    let metaloggers =
+        count_connected(report, NodeRole::Metalogger, |node| report.metalogger(node).is_some());
+    let last_runs = report
+        .records
+        .as_ref()
+        .and_then(|records| records::summarize_records(records, report.observed_at));
+
     let lines = [
         ("Cluster:", Some(format!("{}, virtual IP {}, {version}", report.cluster, report.vip))),
         ("Active master:", masters(Some(true)).or(Some(no_active_master.to_owned()))),
         ("Standby master:", masters(Some(false))),
         ("Other master:", unknown_masters),
         ("Failover:", pair::describe_warm_standby(report)),
-        (
-            "Replication:",
-            pair::describe_running_sync(report).or_else(|| describe_replication(report)),
-        ),
-        (
-            "Chunkservers:",
-            count_connected(report, NodeRole::Chunkserver, |node| {
-                report.is_chunkserver_connected(node)
-            }),
-        ),
+        ("Replication:", replication),
+        ("Chunkservers:", chunkservers),
         ("Chunks:", Some(storage::summarize_chunks(report))),
         ("Space:", Some(storage::summarize_space(report))),
-        (
-            "Metaloggers:",
-            count_connected(report, NodeRole::Metalogger, |node| report.metalogger(node).is_some()),
-        ),
+        ("Metaloggers:", metaloggers),
         ("Clients:", count_mounts(report)),
-        (
-            "Last runs:",
-            report
-                .records
-                .as_ref()
-                .and_then(|records| records::summarize_records(records, report.observed_at)),
-        ),
+        ("Last runs:", last_runs),
     ];
 
     lines
