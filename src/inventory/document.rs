@@ -88,26 +88,9 @@ impl InventoryDocument {
             .key("ssh", "SSH settings for all nodes; unset keys fall back to ~/.ssh/config")
             .section("ssh", NodeSshConfig::read);
 
-        let mount_point;
-        let preferred;
-        (shared.storage, mount_point, preferred) =
-            f.key("masters", "metadata storage of the two masters").section("masters", |f| {
-                let storage = RawMasterStorage::read(f);
-                let mount_point = f
-                    .key(
-                        "mount_point",
-                        "where the metadata volume is mounted on the active master; default \
-                         /data/drbd",
-                    )
-                    .text(rule::validate_mount_path);
-                let preferred = f
-                    .key(
-                        "preferred",
-                        "master that is active when both are eligible; default: the first master",
-                    )
-                    .located_text(|_| Ok(()));
-                (storage, mount_point, preferred)
-            });
+        let (mount_point, preferred) = f
+            .key("masters", "metadata storage of the two masters")
+            .section("masters", |f| Self::read_masters(f, &mut shared));
 
         let drbd = f
             .required_key("drbd", "DRBD resource that replicates the metadata volume")
@@ -142,28 +125,9 @@ impl InventoryDocument {
             "a topology line",
             TopologyEntry::read,
         );
-        let sync_writes = f.key("chunkservers", "settings shared by all chunkservers").section(
-            "chunkservers",
-            |f| {
-                let before = f.reader.diagnostics.error_count();
-                shared.disks = f.key("disks", "data directories of each chunkserver").disks();
-                shared.has_invalid_disks = f.reader.diagnostics.error_count() > before;
-                let settings = f
-                    .key(
-                        "settings",
-                        "additional settings of mfschunkserver.cfg on every chunkserver",
-                    )
-                    .daemon_settings(MooseFsDaemon::Chunkserver);
-
-                shared.chunkserver.extend(settings);
-                f.key(
-                    "sync_writes",
-                    "whether data is on disk before a write is acknowledged, which slows writes \
-                     down; default no",
-                )
-                .read_with(yes_or_no_shape(), read_yes_or_no)
-            },
-        );
+        let sync_writes = f
+            .key("chunkservers", "settings shared by all chunkservers")
+            .section("chunkservers", |f| Self::read_chunkservers(f, &mut shared));
 
         shared.mounts =
             f.key("clients", "settings shared by all clients").section("clients", |f| {
@@ -216,6 +180,46 @@ impl InventoryDocument {
                 .named_sections("node", rule::validate_node_name, RawNode::read),
             nodes_at: f.position_of("nodes"),
         }
+    }
+
+    /// Reads the `masters` section into `shared`. Returns the mount point and the preferred master.
+    fn read_masters(
+        f: &mut FieldReader<'_, '_>,
+        shared: &mut SettingsLayer,
+    ) -> (Option<String>, Option<Located<String>>) {
+        shared.storage = RawMasterStorage::read(f);
+        let mount_point = f
+            .key(
+                "mount_point",
+                "where the metadata volume is mounted on the active master; default /data/drbd",
+            )
+            .text(rule::validate_mount_path);
+        let preferred = f
+            .key(
+                "preferred",
+                "master that is active when both are eligible; default: the first master",
+            )
+            .located_text(|_| Ok(()));
+        (mount_point, preferred)
+    }
+
+    /// Reads the `chunkservers` section into `shared`. Returns the value of `sync_writes`.
+    fn read_chunkservers(f: &mut FieldReader<'_, '_>, shared: &mut SettingsLayer) -> Option<bool> {
+        let errors_before = f.reader.diagnostics.error_count();
+        shared.disks = f.key("disks", "data directories of each chunkserver").disks();
+        shared.has_invalid_disks = f.reader.diagnostics.error_count() > errors_before;
+
+        let settings = f
+            .key("settings", "additional settings of mfschunkserver.cfg on every chunkserver")
+            .daemon_settings(MooseFsDaemon::Chunkserver);
+        shared.chunkserver.extend(settings);
+
+        f.key(
+            "sync_writes",
+            "whether data is on disk before a write is acknowledged, which slows writes down; \
+             default no",
+        )
+        .read_with(yes_or_no_shape(), read_yes_or_no)
     }
 }
 

@@ -384,34 +384,7 @@ impl<'a> ValueReader<'a> {
                 return None;
             }
             None => {
-                if confusables::is_template_variable(text) {
-                    let message =
-                        format!("{label} looks like the name of a variable, but is used literally");
-                    self.diagnostics.warn(tree.at, message, "`!env NAME` reads the variable");
-                }
-                if confusables::is_undefined_placeholder(text) {
-                    let message = format!(
-                        "{label} is a template's placeholder for a missing value, but is used \
-                         literally"
-                    );
-                    self.diagnostics.warn(
-                        tree.at,
-                        message,
-                        "set the value in the template: this placeholder is easy to guess",
-                    );
-                }
-
-                // The name of the file would become the secret, and anybody could guess it.
-                if self
-                    .environment
-                    .secret_resolver
-                    .is_some_and(|machine| machine.has_file(&self.resolve_path(text)))
-                {
-                    let message = format!("{label} is the name of a file, but is used literally");
-                    self.diagnostics.warn(tree.at, message, "`!file PATH` reads the file");
-                }
-
-                self.warn_if_cut_by_comment(tree, label);
+                self.warn_about_inline_secret(tree, text, label);
                 self.plain_secrets.push(tree.at);
                 SecretSource::Plain
             }
@@ -466,6 +439,39 @@ impl<'a> ValueReader<'a> {
                 None
             }
         }
+    }
+
+    /// Warns about an inline secret that is probably not what its author meant: a variable, a
+    /// placeholder, a file name, or a text that a comment cuts short.
+    fn warn_about_inline_secret(&mut self, tree: &YamlNode, text: &str, label: &str) {
+        if confusables::is_template_variable(text) {
+            let message =
+                format!("{label} looks like the name of a variable, but is used literally");
+            self.diagnostics.warn(tree.at, message, "`!env NAME` reads the variable");
+        }
+
+        if confusables::is_undefined_placeholder(text) {
+            let message = format!(
+                "{label} is a template's placeholder for a missing value, but is used literally"
+            );
+            self.diagnostics.warn(
+                tree.at,
+                message,
+                "set the value in the template: this placeholder is easy to guess",
+            );
+        }
+
+        // The name of the file would become the secret, and anybody could guess it.
+        if self
+            .environment
+            .secret_resolver
+            .is_some_and(|machine| machine.has_file(&self.resolve_path(text)))
+        {
+            let message = format!("{label} is the name of a file, but is used literally");
+            self.diagnostics.warn(tree.at, message, "`!file PATH` reads the file");
+        }
+
+        self.warn_if_cut_by_comment(tree, label);
     }
 
     /// Reads a secret as [`Self::read_valid_secret`] does, and records its `kind` with its place.

@@ -144,22 +144,9 @@ impl StarterInventory {
 
     /// Renders the inventory as commented YAML, with the given DRBD, MooseFS and witness secrets.
     pub fn render(&self, [drbd, auth, witness]: &[String; 3]) -> String {
-        let Self { name, vip, prefix, .. } = self;
+        let name = &self.name;
         let vip_name = self.vip_name();
-        let vip = match vip {
-            _ if vip_name != DEFAULT_VIP_NAME => {
-                let prefix =
-                    if *prefix == 24 { String::new() } else { format!("prefix: {prefix}, ") };
-                format!(
-                    "{{{}{prefix}name: {vip_name}}}",
-                    vip.map(|vip| format!("address: {vip}, ")).unwrap_or_default()
-                )
-            }
-            Some(vip) if *prefix == 24 => vip.to_string(),
-            Some(vip) => format!("{{address: {vip}, prefix: {prefix}}}"),
-            None => String::new(),
-        };
-
+        let vip = self.render_vip();
         let ssh =
             self.user.as_ref().map_or_else(String::new, |user| format!("ssh:\n  user: {user}\n"));
         let disk = match &self.disk {
@@ -229,6 +216,32 @@ impl StarterInventory {
              # Names of masters must be their host names (`uname -n`).\n\
              nodes:\n",
         );
+        text + &self.render_nodes()
+    }
+
+    /// Renders the value of `vip`: only the address, or a mapping if the name or the prefix is not
+    /// the default.
+    fn render_vip(&self) -> String {
+        let Self { vip, prefix, .. } = self;
+        let vip_name = self.vip_name();
+        match vip {
+            _ if vip_name != DEFAULT_VIP_NAME => {
+                let prefix =
+                    if *prefix == 24 { String::new() } else { format!("prefix: {prefix}, ") };
+                format!(
+                    "{{{}{prefix}name: {vip_name}}}",
+                    vip.map(|vip| format!("address: {vip}, ")).unwrap_or_default()
+                )
+            }
+            Some(vip) if *prefix == 24 => vip.to_string(),
+            Some(vip) => format!("{{address: {vip}, prefix: {prefix}}}"),
+            None => String::new(),
+        }
+    }
+
+    /// Renders the entries of `nodes`, one per line.
+    fn render_nodes(&self) -> String {
+        let mut text = String::new();
         for (nodes, default_roles) in [
             (&self.masters, "master, metalogger"),
             (&self.chunkservers, "chunkserver"),

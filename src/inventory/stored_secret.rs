@@ -139,7 +139,11 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_place_makes_it_panic(text in "(auth: |old|\"|'|é|#|,|\n| ){0,12}", line in 0_usize..5, column in 0_usize..9) {
+        fn no_place_makes_it_panic(
+            text in "(auth: |old|\"|'|é|#|,|\n| ){0,12}",
+            line in 0_usize..5,
+            column in 0_usize..9,
+        ) {
             let _ = replace_inline_secret(&text, &secret_at(line, column, "old"), "new");
             let _ = replace_age_secret(&text, &secret_at(line, column, "old"), "new");
         }

@@ -52,7 +52,8 @@ impl YamlNode {
     /// Returns whether the value is an untagged YAML null: empty, `~` or `null` without quotes.
     pub fn is_null(&self) -> bool {
         self.tag.is_none()
-            && matches!(&self.kind, YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL"))
+            && matches!(&self.kind, YamlValue::Scalar { text, plain: true }
+                if matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL"))
     }
 
     /// Returns the text of a scalar that has no tag.

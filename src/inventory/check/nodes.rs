@@ -11,7 +11,7 @@ use crate::inventory::diagnostic::{DiagnosticCollector, Located, SourcePosition}
 use crate::inventory::document::InventoryDocument;
 use crate::inventory::layout::moosefs::CLIENT_PORT;
 use crate::inventory::merge::{self, MergedNode};
-use crate::inventory::model::{LocatedSettings, NodeRole};
+use crate::inventory::model::{LocatedSettings, NodeRole, VirtualIp};
 use crate::inventory::reader::did_you_mean;
 use crate::inventory::suggest::format_word_list;
 
@@ -22,6 +22,27 @@ pub fn check_names_and_addresses(
     nodes: &[MergedNode<'_>],
     diagnostics: &mut DiagnosticCollector,
 ) {
+    let by_address = check_unique_addresses(nodes, diagnostics);
+    check_unique_names(nodes, diagnostics);
+
+    let Some(vip) = &doc.vip else { return };
+    check_vip_name(vip, nodes, diagnostics);
+    if let Some((name, _)) = by_address.get(&vip.value.address) {
+        diagnostics.error(
+            vip.at,
+            format!("the vip {} is the address of node {name:?}", vip.value.address),
+            "use a free address of the masters' network",
+        );
+    }
+    check_vip_network(vip, nodes, diagnostics);
+}
+
+/// Checks that no two nodes share an address. Returns the node's name and the position for each
+/// address.
+fn check_unique_addresses<'n>(
+    nodes: &'n [MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) -> BTreeMap<Ipv4Addr, (&'n str, SourcePosition)> {
     let mut by_address: BTreeMap<Ipv4Addr, (&str, SourcePosition)> = BTreeMap::new();
     for node in nodes {
         let Some(address) = &node.written.address else { continue };
@@ -34,7 +55,11 @@ pub fn check_names_and_addresses(
             );
         }
     }
+    by_address
+}
 
+/// Checks that no two node names differ only in case.
+fn check_unique_names(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
     let mut by_lowercase_name: HashMap<String, &MergedNode<'_>> = HashMap::new();
     for node in nodes {
         let other = *by_lowercase_name.entry(node.name().to_lowercase()).or_insert(node);
@@ -46,8 +71,14 @@ pub fn check_names_and_addresses(
             );
         }
     }
+}
 
-    let Some(vip) = &doc.vip else { return };
+/// Checks that no node has the name of the virtual IP.
+fn check_vip_name(
+    vip: &Located<VirtualIp>,
+    nodes: &[MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) {
     if let Some(node) = nodes.iter().find(|n| n.name() == vip.value.name) {
         diagnostics.error(
             node.position(),
@@ -69,15 +100,14 @@ pub fn check_names_and_addresses(
         );
         diagnostics.warn(node.position(), message, "rename the node, or set vip.name");
     }
+}
 
-    if let Some((name, _)) = by_address.get(&vip.value.address) {
-        diagnostics.error(
-            vip.at,
-            format!("the vip {} is the address of node {name:?}", vip.value.address),
-            "use a free address of the masters' network",
-        );
-    }
-
+/// Checks that the virtual IP is a host address in the network of both masters.
+fn check_vip_network(
+    vip: &Located<VirtualIp>,
+    nodes: &[MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) {
     let Ok(network) = Ipv4Net::new(vip.value.address, vip.value.prefix) else { return };
     if vip.value.prefix < 31
         && [network.network(), network.broadcast()].contains(&vip.value.address)

@@ -52,7 +52,8 @@ impl NotifyConfig {
             .unwrap_or_default();
 
         // A value that was rejected does not count as missing.
-        let has_accounts = matches!(f.get("smtp").map(|tree| &tree.kind), Some(YamlValue::List(items)) if !items.is_empty());
+        let accounts = f.get("smtp").map(|tree| &tree.kind);
+        let has_accounts = matches!(accounts, Some(YamlValue::List(items)) if !items.is_empty());
         let has_receivers = !to.is_empty() || f.reader.diagnostics.error_count() != before;
         if has_accounts && !has_receivers {
             let at = if f.get("to").is_some() { "to" } else { "smtp" };

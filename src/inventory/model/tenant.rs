@@ -48,17 +48,7 @@ impl RawTenant {
     /// missing or invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
         let name = f.required_key("name", "name of the tenant").text(rule::validate_plain_name);
-        let folder = f
-            .key("folder", "the tenant's directory in MooseFS; default /NAME")
-            .located_text(rule::validate_path);
-        if let Some(folder) = folder.as_ref().filter(|f| f.value == "/") {
-            f.reader.error(
-                folder.at,
-                "the directory of a tenant cannot be the whole file system",
-                "give the tenant its own directory, e.g. /business1",
-            );
-        }
-
+        let folder = Self::read_folder(f);
         let owner = f
             .key("owner", "owner of the directory, `user:group` or `uid:gid`")
             .text(rule::validate_owner);
@@ -88,21 +78,7 @@ impl RawTenant {
                  directory",
             )
             .int(1, 9);
-
-        let class = f
-            .key(
-                "class",
-                "storage class of new files, e.g. EC4+1, instead of a goal; default: inherited \
-                 from the parent directory",
-            )
-            .located_text(rule::validate_storage_class);
-        if let Some(class) = class.as_ref().filter(|_| goal.is_some()) {
-            f.reader.error(
-                class.at,
-                "a tenant has either a goal or a storage class",
-                "remove one of them: goal 2 is the storage class 2CP",
-            );
-        }
+        let class = Self::read_class(f, goal.is_some());
 
         let trashtime = f
             .key(
@@ -114,23 +90,7 @@ impl RawTenant {
                 ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 4_294_967_295)]),
                 read_trashtime,
             );
-
-        let quota = f
-            .key(
-                "quota",
-                "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be used; \
-                 the export of / needs the option `admin`",
-            )
-            .warn_if_empty("the tenant can fill the cluster")
-            .read_with(ValueShape::Size, ValueReader::read_size);
-        if let Some(small) = quota.as_ref().filter(|q| q.value < CHUNK_WITH_HEADER_BYTES) {
-            f.reader.error(
-                small.at,
-                "with this quota nothing could be written",
-                "before each write MooseFS needs free space for a whole chunk (64 MiB and its \
-                 header): set the quota 64 MiB higher than the data",
-            );
-        }
+        let quota = Self::read_quota(f);
 
         let clients = f
             .key("clients", "client nodes that mount the directory")
@@ -140,6 +100,7 @@ impl RawTenant {
             .key("mount", "mount point on the tenant's clients; default /mnt/NAME")
             .located_text(rule::validate_mount_path);
         let form = MountForm::read(f);
+
         let name = name?;
         let folder = folder.map_or_else(|| format!("/{name}"), |f| f.value);
         let point =
@@ -168,6 +129,61 @@ impl RawTenant {
         };
         let export = ExportRule { network, path: folder, options, password };
         Some(Self { at: f.at, export, clients, mount: Located::new(mount, point.at), tenant })
+    }
+
+    /// Reads the key `folder`, which must not be the root.
+    fn read_folder(f: &mut FieldReader<'_, '_>) -> Option<Located<String>> {
+        let folder = f
+            .key("folder", "the tenant's directory in MooseFS; default /NAME")
+            .located_text(rule::validate_path);
+        if let Some(folder) = folder.as_ref().filter(|f| f.value == "/") {
+            f.reader.error(
+                folder.at,
+                "the directory of a tenant cannot be the whole file system",
+                "give the tenant its own directory, e.g. /business1",
+            );
+        }
+        folder
+    }
+
+    /// Reads the key `class`, which conflicts with a goal.
+    fn read_class(f: &mut FieldReader<'_, '_>, has_goal: bool) -> Option<Located<String>> {
+        let class = f
+            .key(
+                "class",
+                "storage class of new files, e.g. EC4+1, instead of a goal; default: inherited \
+                 from the parent directory",
+            )
+            .located_text(rule::validate_storage_class);
+        if let Some(class) = class.as_ref().filter(|_| has_goal) {
+            f.reader.error(
+                class.at,
+                "a tenant has either a goal or a storage class",
+                "remove one of them: goal 2 is the storage class 2CP",
+            );
+        }
+        class
+    }
+
+    /// Reads the key `quota`, which must leave room for one chunk.
+    fn read_quota(f: &mut FieldReader<'_, '_>) -> Option<Located<u64>> {
+        let quota = f
+            .key(
+                "quota",
+                "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be used; \
+                 the export of / needs the option `admin`",
+            )
+            .warn_if_empty("the tenant can fill the cluster")
+            .read_with(ValueShape::Size, ValueReader::read_size);
+        if let Some(small) = quota.as_ref().filter(|q| q.value < CHUNK_WITH_HEADER_BYTES) {
+            f.reader.error(
+                small.at,
+                "with this quota nothing could be written",
+                "before each write MooseFS needs free space for a whole chunk (64 MiB and its \
+                 header): set the quota 64 MiB higher than the data",
+            );
+        }
+        quota
     }
 }
 
