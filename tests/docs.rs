@@ -8,7 +8,7 @@ mod command_reference;
 mod keys;
 mod page;
 mod questions;
-mod shown;
+pub mod shown;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -405,8 +405,7 @@ const THIRD_PARTY_MESSAGES: &[&str] = &["unknown section found", "Your password 
 fn messages_explained_in_the_manual_exist_in_the_source() {
     let texts: Vec<String> =
         shown::user_visible_texts().into_iter().map(|(_, _, text)| text).collect();
-    let printed =
-        regex::Regex::new(r"\\\n\s*").unwrap().replace_all(&texts.join("\n"), "").into_owned();
+    let printed = texts.join("\n");
     let varies = regex::Regex::new(r"…|: |\b\d+\b|\b[A-Z]\b|\bHOST\b").unwrap();
     let code = regex::Regex::new("`([^`]+)`").unwrap();
     let mut problems = Vec::new();

@@ -18,6 +18,8 @@ use mfsctl::{archive, playbook};
 use regex::Regex;
 use serde_json::Value;
 
+use crate::docs::shown::join_continued_lines;
+
 const FIXTURE_DIR: &str = "tests/fixtures/released";
 
 fn read_fixture(name: &str) -> String {
@@ -37,7 +39,8 @@ fn assert_every_line_holds(list: &str, holds: impl Fn(&str) -> bool) {
     );
 }
 
-/// Appends the text of every Rust file below `dir` to `texts`, without the unit tests.
+/// Appends the text of every Rust file below `dir` to `texts`, without the unit tests, and with
+/// wrapped string literals joined.
 fn collect_rust_sources(dir: &Path, texts: &mut Vec<String>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -45,14 +48,9 @@ fn collect_rust_sources(dir: &Path, texts: &mut Vec<String>) {
         if path.is_dir() && name != "tests" {
             collect_rust_sources(&path, texts);
         } else if name.ends_with(".rs") && name != "testing.rs" {
-            texts.push(
-                fs::read_to_string(&path)
-                    .unwrap()
-                    .split("#[cfg(test)]\nmod tests")
-                    .next()
-                    .unwrap()
-                    .to_owned(),
-            );
+            let source = fs::read_to_string(&path).unwrap();
+            let product = source.split("#[cfg(test)]\nmod tests").next().unwrap();
+            texts.push(join_continued_lines(product));
         }
     }
 }

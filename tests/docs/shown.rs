@@ -62,7 +62,7 @@ pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
                 (
                     file.clone(),
                     product[..l.start()].matches('\n').count() + 1,
-                    l.as_str().to_owned(),
+                    join_continued_lines(l.as_str()),
                 )
             }));
         }
@@ -78,4 +78,11 @@ pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
         open.extend(command.get_subcommands().cloned());
     }
     texts
+}
+
+/// Removes each backslash at the end of a line and the whitespace after it, as the compiler does in
+/// a string literal.
+pub fn join_continued_lines(source: &str) -> String {
+    let mut parts = source.split("\\\n");
+    parts.next().into_iter().chain(parts.map(str::trim_start)).collect()
 }
