@@ -32,20 +32,12 @@ pub fn print_preview(
     build_document: impl FnOnce(Value) -> Value,
 ) {
     if operation.context.is_json() {
-        return report::print_json(&build_document(report::plan::plan_json(
-            plan,
-            diff,
-            &operation.masker,
-        )));
+        let plan_json = report::plan::plan_json(plan, diff, &operation.masker);
+        return report::print_json(&build_document(plan_json));
     }
 
     if !checks.is_empty() {
-        report::print_data(&report::preflight::render_preflight_results(
-            "Preflight checks",
-            checks,
-            operation.context.global.verbose > 0,
-            operation.context.color,
-        ));
+        report::print_data(&render_preflight_results(operation, checks));
     }
     report::print_data(&operation.render_plan(plan, diff));
 }
@@ -60,21 +52,24 @@ pub fn report_dry_run(operation: &Operation, plan: &ClusterPlan, diff: bool) -> 
 /// Returns the error with which a dry run ends if a host would refuse the plan or could not be
 /// reached.
 pub fn ensure_plan_would_run(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
-    let refused = plan.hosts.iter().filter(|h| h.first_refusal().is_some()).count();
-    let unknown: Vec<&str> =
-        plan.hosts.iter().filter(|h| h.unknown.is_some()).map(|h| h.node.as_str()).collect();
-    let error = match (refused, unknown.len()) {
-        (0, 0) => return Ok(()),
-        (0, n) => Error::new(
-            ErrorKind::Incomplete,
-            format!("{} could not be reached", format_count(n, "host")),
-        ),
-        (n, _) => {
-            Error::new(ErrorKind::Refused, format!("{} would be refused", format_count(n, "host")))
-                .nothing_changed()
-        }
+    let refused = plan.hosts.iter().filter(|host| host.first_refusal().is_some()).count();
+    let unknown: Vec<&str> = plan
+        .hosts
+        .iter()
+        .filter(|host| host.unknown.is_some())
+        .map(|host| host.node.as_str())
+        .collect();
+
+    let error = if refused > 0 {
+        let message = format!("{} would be refused", format_count(refused, "host"));
+        Error::new(ErrorKind::Refused, message).nothing_changed()
+    } else if !unknown.is_empty() {
+        let message = format!("{} could not be reached", format_count(unknown.len(), "host"));
+        Error::new(ErrorKind::Incomplete, message)
+    } else {
+        return Ok(());
     };
-    Err(operation.monitor.hints_for(unknown.into_iter()).into_iter().fold(error, Error::hint))
+    Err(error.with_hints(operation.monitor.hints_for(unknown.into_iter())))
 }
 
 /// Shows the plan, prompts for confirmation unless `yes` is set, and writes the start of the run to
@@ -121,14 +116,14 @@ pub fn confirm_and_apply(
 
 /// Formats the size of a plan: `12 actions on 3 hosts`.
 pub fn format_plan_size(plan: &ClusterPlan) -> String {
-    let busy = plan.hosts.iter().filter(|h| h.actions().next().is_some()).count();
+    let busy = plan.hosts.iter().filter(|host| host.actions().next().is_some()).count();
     format!("{} on {}", format_count(plan.len(), "action"), format_count(busy, "host"))
 }
 
 /// Describes the refusal in a host's plan and its remedy, or returns `None` if no step refuses.
 pub fn describe_refusal(host: &HostPlan) -> Option<String> {
-    host.first_refusal()
-        .map(|(_, step, r)| format!("{}: {step}: {}\n  fix: {}", host.node, r.found, r.fix))
+    let (_, step, refusal) = host.first_refusal()?;
+    Some(format!("{}: {step}: {}\n  fix: {}", host.node, refusal.found, refusal.fix))
 }
 
 /// Refuses the change if, in any of the plans, a host refuses a step or its state is not known.
@@ -136,22 +131,23 @@ pub fn ensure_no_refused_or_unknown_hosts(
     operation: &Operation,
     plans: &[&ClusterPlan],
 ) -> Result<()> {
-    let line = |host: &HostPlan| match &host.unknown {
+    let describe_obstacle = |host: &HostPlan| match &host.unknown {
         Some(reason) => Some(format!("{}: not known: {reason}", host.node)),
         None => describe_refusal(host),
     };
-    refuse_for_reasons(operation, plans.iter().flat_map(|p| &p.hosts).filter_map(line).collect())
+    let hosts = plans.iter().flat_map(|plan| &plan.hosts);
+    refuse_for_reasons(operation, hosts.filter_map(describe_obstacle).collect())
 }
 
 /// Refuses the change if a master refuses a step, since everything else depends on the masters, or
 /// if a host refuses and the plan has no actions at all. Other refusals let the run proceed.
 pub fn ensure_no_blocking_refusal(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
     let masters = operation.cluster.names_with_role(NodeRole::Master);
-    let on_a_master = plan
+    let master_refuses = plan
         .hosts
         .iter()
         .any(|host| host.first_refusal().is_some() && masters.contains(&host.node));
-    if on_a_master || plan.is_empty() { ensure_no_refusal(operation, plan) } else { Ok(()) }
+    if master_refuses || plan.is_empty() { ensure_no_refusal(operation, plan) } else { Ok(()) }
 }
 
 /// Refuses the change if any host refuses a step.
@@ -174,22 +170,21 @@ pub fn ensure_no_downgrade(
         return Ok(());
     }
 
-    let journal = operation
+    let reachable_master = operation
         .cluster
         .nodes_with_role(NodeRole::Master)
         .find(|master| facts_of(state, &master.name).is_some());
-    let journal = journal.map_or("NODE", |master| master.name.as_str());
-    Err(Error::refused(format!(
-        "this mfsctl is older than the one that provisioned {}",
-        newer.join(", ")
-    ))
-    .hint(format!(
-        "use that version or a newer one: `mfsctl history --from {journal}` shows who ran it, and \
-         on which control node"
-    ))
-    .hint(
-        "to downgrade the nodes to this version's older files: `mfsctl provision --accept-older`",
-    ))
+    let journal_node = reachable_master.map_or("NODE", |master| master.name.as_str());
+
+    let message =
+        format!("this mfsctl is older than the one that provisioned {}", newer.join(", "));
+    let upgrade_hint = format!(
+        "use that version or a newer one: `mfsctl history --from {journal_node}` shows who ran it, \
+         and on which control node"
+    );
+    let downgrade_hint =
+        "to downgrade the nodes to this version's older files: `mfsctl provision --accept-older`";
+    Err(Error::refused(message).hint(upgrade_hint).hint(downgrade_hint))
 }
 
 /// Returns a refusal that lists `reasons` with secrets masked, or `Ok` if there are none.
@@ -219,16 +214,20 @@ pub fn parse_accepted_checks(values: &[String], skippable: &[CheckName]) -> Resu
 /// Prints the results of the preflight checks on standard error, except in JSON mode.
 pub fn print_preflight_results(operation: &Operation, checks: &[CheckResult]) {
     if !operation.context.is_json() && !checks.is_empty() {
-        report::print_message(
-            report::preflight::render_preflight_results(
-                "Preflight checks",
-                checks,
-                operation.context.global.verbose > 0,
-                operation.context.color,
-            )
-            .trim_end(),
-        );
+        report::print_message(render_preflight_results(operation, checks).trim_end());
     }
+}
+
+/// Renders the results of the preflight checks with the run's verbosity and colors.
+pub fn render_preflight_results(operation: &Operation, checks: &[CheckResult]) -> String {
+    let context = operation.context;
+    let is_verbose = context.global.verbose > 0;
+    report::preflight::render_preflight_results(
+        "Preflight checks",
+        checks,
+        is_verbose,
+        context.color,
+    )
 }
 
 /// Refuses the change if a preflight check failed that is not in `accepted`.
@@ -238,51 +237,39 @@ pub fn ensure_preflight_passed(
     accepted: &[CheckName],
 ) -> Result<()> {
     let failed: Vec<&CheckResult> =
-        checks.iter().filter(|g| !g.passed && !accepted.contains(&g.name)).collect();
+        checks.iter().filter(|check| !check.passed && !accepted.contains(&check.name)).collect();
     if failed.is_empty() {
         return Ok(());
     }
+
     let mut message = format!("{} of {} preflight checks failed", failed.len(), checks.len());
     if operation.context.is_json() {
         message.push_str(&report::preflight::format_failed_checks(checks));
     }
-    Err(failed
-        .iter()
-        .fold(Error::refused(message), |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
+    let hints = failed.iter().map(|check| format!("{}: {}", check.name, check.fix));
+    Err(Error::refused(message).with_hints(hints))
 }
 
 /// Returns a warning if the plan would replace secrets on nodes, because an inventory from before
 /// the last rotation would restore the old ones.
 pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Option<String> {
-    // A file without a secret only gets its first one, as on the masters at the end of a change of
-    // `moosefs.auth`.
-    const SECRET_PREFIXES: [&str; 5] =
-        ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
-
     let resource = drbd_resource_file(cluster);
     // Other files also get new secrets when an entry is merely added to them.
     let is_relevant = |path: &str| {
         [MASTER_CFG, KEEPALIVED_CONF, WITNESS_CONF, &resource].contains(&path)
             || path.starts_with(MOUNTS_DIR)
     };
-    let replaces = |write: &ManagedFile| {
-        let has_secret = |before: &str| {
-            before.contains(SIGNATURE)
-                && SECRET_PREFIXES.iter().any(|marker| before.contains(marker))
-        };
-        let before = write
-            .previous_content
-            .as_deref()
-            .filter(|before| is_relevant(&write.path) && has_secret(before));
-        before.is_some_and(|before| {
-            write.secrets.iter().any(|secret| !before.contains(secret.expose()))
-        })
+    let replaces_secret = |write: &ManagedFile| {
+        let Some(before) = write.previous_content.as_deref() else { return false };
+        let has_new_secret =
+            || write.secrets.iter().any(|secret| !before.contains(secret.expose()));
+        is_relevant(&write.path) && has_managed_secret(before) && has_new_secret()
     };
 
     let names: Vec<&str> = plan
         .hosts
         .iter()
-        .filter(|host| host.files_to_write().any(replaces))
+        .filter(|host| host.files_to_write().any(replaces_secret))
         .map(|host| host.node.as_str())
         .collect();
     (!names.is_empty()).then(|| {
@@ -292,6 +279,16 @@ pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Opti
             names.join(", ")
         )
     })
+}
+
+/// Returns whether mfsctl wrote the file with this content, and it contains a secret.
+fn has_managed_secret(content: &str) -> bool {
+    // A file without a secret only gets its first one, as on the masters at the end of a change of
+    // `moosefs.auth`.
+    const SECRET_PREFIXES: [&str; 5] =
+        ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
+
+    content.contains(SIGNATURE) && SECRET_PREFIXES.iter().any(|prefix| content.contains(prefix))
 }
 
 /// Returns a warning if a master was set up for a cluster with another name. A copied inventory may
@@ -320,8 +317,11 @@ pub fn other_operator_warning(
         let run = facts_of(state, &master.name)?.last_applied.as_ref()?;
         Some((run.time.parse::<jiff::Timestamp>().ok()?, run))
     });
-    let (time, run) =
-        runs.max_by_key(|(time, _)| *time).filter(|(_, run)| run.operator != operator)?;
+    let (time, run) = runs.max_by_key(|(time, _)| *time)?;
+    if run.operator == operator {
+        return None;
+    }
+
     let who = report::format::sanitize_line(&run.operator);
     let command = report::format::sanitize_line(&run.command);
     let time = time.strftime("%Y-%m-%d %H:%M UTC");

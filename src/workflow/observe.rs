@@ -499,9 +499,11 @@ mod tests {
             || query_master(&cluster, &[cluster.vip.address], node.as_mut()).unwrap_err();
         assert!(matches!(query(), MasterQueryError::Failed(_)));
         fake.host("node1").forbid_forwarding();
-        assert!(
-            matches!(query(), MasterQueryError::ForwardingForbidden(message) if message.starts_with("172.16.0.47:9421: node1: "))
-        );
+        assert!(matches!(
+            query(),
+            MasterQueryError::ForwardingForbidden(message)
+                if message.starts_with("172.16.0.47:9421: node1: ")
+        ));
     }
 
     #[test]

@@ -31,6 +31,8 @@ use crate::step::ClusterState;
 /// Timeout of a prompt while the operator lock is held. An operator who has left would otherwise
 /// block all work by others, including a failover.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// Time between two keep-alives, and between two checks for an interrupt, during a wait.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One run of a command that changes hosts. It releases the operator lock on drop.
 pub struct Operation<'a> {
@@ -68,23 +70,26 @@ impl<'a> Operation<'a> {
         old_secrets: Vec<Secret>,
     ) -> Result<Self> {
         report::require_json_document();
+
         let secrets = [cluster.secrets(), old_secrets].concat();
         report::debug_log::register_secrets(&secrets);
         let masker = SecretMasker::from_secrets(secrets);
-        let names = cluster.nodes.iter().map(|n| n.name.as_str());
+
+        let fleet = context.fleet(cluster);
+        let is_interactive = context.interactive && !context.is_json();
+        let names = cluster.nodes.iter().map(|node| node.name.as_str());
+        let monitor =
+            ProgressMonitor::new(is_interactive, context.global.verbose, masker.clone(), names);
+        let interrupt =
+            InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
+
         Ok(Self {
             context,
             cluster,
-            fleet: context.fleet(cluster),
-            monitor: ProgressMonitor::new(
-                context.interactive && !context.is_json(),
-                context.global.verbose,
-                masker.clone(),
-                names,
-            ),
+            fleet,
+            monitor,
             masker,
-            interrupt: InterruptFlag::listen()
-                .map_err(|e| Error::failed(format!("signals: {e}")))?,
+            interrupt,
             run_id: history::new_run_id(&jiff::Zoned::now()),
             changed: false,
             summarizes_plans: false,
@@ -122,8 +127,9 @@ impl<'a> Operation<'a> {
         if dry_run {
             return Ok(self.observe_hosts(hosts));
         }
-        let all =
-            hosts.iter().cloned().chain(self.cluster.names_with_role(NodeRole::Master)).collect();
+
+        let masters = self.cluster.names_with_role(NodeRole::Master);
+        let all = hosts.iter().cloned().chain(masters).collect();
         self.acquire_lock_during(command_name, |fleet, locks, sink| {
             fleet.observe_and_lock(&all, locks, sink)
         })
@@ -139,41 +145,21 @@ impl<'a> Operation<'a> {
         command_name: &str,
         work: impl FnOnce(&mut Fleet, &OperatorLocks, EventSink) -> T,
     ) -> Result<T> {
-        let since = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
-        let holder = format!(
-            "{}, {command_name}, since {since}, pid {}",
-            operator_identity(),
-            std::process::id()
-        );
-        let locks = OperatorLocks::new(
-            &holder,
-            self.cluster.nodes_with_role(NodeRole::Master).map(|n| n.name.as_str()).collect(),
-        );
+        let holder = describe_lock_holder(command_name);
+        let masters = self.cluster.nodes_with_role(NodeRole::Master);
+        let locks = OperatorLocks::new(&holder, masters.map(|node| node.name.as_str()).collect());
         let result = work(&mut self.fleet, &locks, &|event| self.monitor.show_event(&event));
+
         let acquisition = locks.into_progress();
         self.locked_masters = acquisition.held;
         for error in &acquisition.unreachable {
             self.monitor
                 .print_note(&format!("{error}: the operator lock cannot be acquired on that node"));
         }
+
         match acquisition.refused {
             None => Ok(result),
-            Some(error @ LockError::Busy { .. }) => {
-                let hint = "wait until that run has ended; `mfsctl history --from NODE` shows it. \
-                            If it lost its connection, the lock expires within 30 seconds";
-                // An upgrade or a first synchronisation may take hours.
-                let interrupt_hint = "if you cannot wait: stop that run with Ctrl-C, or with `kill \
-                                      PID` on its control node; the same command can be run again \
-                                      later";
-                let remote_hint = "if that control node is unreachable: `mfsctl exec masters -- \
-                                   pkill -USR1 -f '[m]fsctl-lock'` stops the run after its current \
-                                   step";
-                Err(Error::new(ErrorKind::Locked, format!("{error}"))
-                    .nothing_changed()
-                    .hint(hint)
-                    .hint(interrupt_hint)
-                    .hint(remote_hint))
-            }
+            Some(error @ LockError::Busy { .. }) => Err(busy_lock_error(&error)),
             Some(error) => Err(Error::failed(error.to_string())),
         }
     }
@@ -191,11 +177,10 @@ impl<'a> Operation<'a> {
         if yes {
             return Ok(());
         }
-        match self
-            .prompt_line(description, "Continue? [y/N]", "add --yes to skip the confirmation")?
-            .to_ascii_lowercase()
-            .as_str()
-        {
+
+        let answer =
+            self.prompt_line(description, "Continue? [y/N]", "add --yes to skip the confirmation")?;
+        match answer.to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(Error::aborted(ErrorKind::Refused, "not confirmed")),
         }
@@ -227,12 +212,12 @@ impl<'a> Operation<'a> {
                 &format!("--yes is not enough for this: add {flag} {expected}"),
             )?,
         };
-        if typed == expected {
-            Ok(())
-        } else {
-            Err(Error::new(ErrorKind::Refused, format!("{typed:?} is not {expected}"))
-                .nothing_changed())
+
+        if typed != expected {
+            let message = format!("{typed:?} is not {expected}");
+            return Err(Error::new(ErrorKind::Refused, message).nothing_changed());
         }
+        Ok(())
     }
 
     /// Prints a prompt and reads one trimmed line from the terminal.
@@ -246,21 +231,15 @@ impl<'a> Operation<'a> {
         no_terminal_hint: &str,
     ) -> Result<String> {
         if !std::io::stdin().is_terminal() {
-            return Err(Error::aborted(
-                ErrorKind::Refused,
-                format!("{description}: no terminal to ask on"),
-            )
-            .hint(no_terminal_hint));
+            let message = format!("{description}: no terminal to ask on");
+            return Err(Error::aborted(ErrorKind::Refused, message).hint(no_terminal_hint));
         }
 
         report::print_message(&self.format_prompt(description, instruction));
-        let timeout = if self.locked_masters.is_empty() { Duration::MAX } else { PROMPT_TIMEOUT };
-        let read = || {
-            let mut line = String::new();
-            let _ = std::io::stdin().lock().read_line(&mut line);
-            line.trim().to_owned()
-        };
-        let line = self.run_with_keepalive(move || run_with_timeout(timeout, read));
+        let holds_lock = !self.locked_masters.is_empty();
+        let timeout = if holds_lock { PROMPT_TIMEOUT } else { Duration::MAX };
+        let line = self.run_with_keepalive(move || run_with_timeout(timeout, read_trimmed_line));
+
         let line = line.map_err(|e| Error::aborted(e.kind, e.message()).with_hints(e.hints))?;
         line.ok_or_else(|| {
             let minutes = timeout.as_secs() / 60;
@@ -279,7 +258,7 @@ impl<'a> Operation<'a> {
     ) -> Result<T> {
         let receiver = spawn_detached(work);
         loop {
-            match receiver.recv_timeout(Duration::from_secs(1)) {
+            match receiver.recv_timeout(POLL_INTERVAL) {
                 Ok(result) => return Ok(result),
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(Error::failed(
@@ -321,23 +300,23 @@ impl<'a> Operation<'a> {
         mut ready: impl FnMut(&mut Self, &mut Instant) -> std::result::Result<(), String>,
     ) -> std::result::Result<(), String> {
         let started = Instant::now();
-        let mut since = started;
+        let mut last_progress = started;
+
         let result = loop {
-            let Err(reason) = ready(self, &mut since) else { break Ok(()) };
+            let Err(reason) = ready(self, &mut last_progress) else { break Ok(()) };
             if self.interrupt.is_requested() {
                 break Err(format!(
                     "stopped by the operator while waiting until {condition}: {reason}"
                 ));
             }
-            if since.elapsed() >= timeout {
+
+            if last_progress.elapsed() >= timeout {
                 let seconds = timeout.as_secs();
-                break Err(match since > started {
-                    true => format!(
-                        "no progress for {seconds} s while waiting until {condition}: {reason}"
-                    ),
-                    false => {
-                        format!("timed out after {seconds} s waiting until {condition}: {reason}")
-                    }
+                let has_made_progress = last_progress > started;
+                break Err(if has_made_progress {
+                    format!("no progress for {seconds} s while waiting until {condition}: {reason}")
+                } else {
+                    format!("timed out after {seconds} s waiting until {condition}: {reason}")
                 });
             }
 
@@ -346,8 +325,9 @@ impl<'a> Operation<'a> {
             if let Err(error) = self.keep_alive() {
                 break Err(error.to_string());
             }
-            std::thread::sleep(Duration::from_secs(1));
+            std::thread::sleep(POLL_INTERVAL);
         };
+
         report::monitor::clear_progress_bars();
         result
     }
@@ -394,6 +374,36 @@ impl Drop for Operation<'_> {
     }
 }
 
+/// Describes this run for other operators who find the lock taken.
+fn describe_lock_holder(command_name: &str) -> String {
+    let since = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
+    format!("{}, {command_name}, since {since}, pid {}", operator_identity(), std::process::id())
+}
+
+/// Builds the error for a lock that another run holds, with the ways to end that run.
+fn busy_lock_error(error: &LockError) -> Error {
+    let wait_hint = "wait until that run has ended; `mfsctl history --from NODE` shows it. If it \
+                     lost its connection, the lock expires within 30 seconds";
+    // An upgrade or a first synchronisation may take hours.
+    let interrupt_hint = "if you cannot wait: stop that run with Ctrl-C, or with `kill PID` on its \
+                          control node; the same command can be run again later";
+    let remote_hint = "if that control node is unreachable: `mfsctl exec masters -- pkill -USR1 -f \
+                       '[m]fsctl-lock'` stops the run after its current step";
+
+    Error::new(ErrorKind::Locked, error.to_string())
+        .nothing_changed()
+        .hint(wait_hint)
+        .hint(interrupt_hint)
+        .hint(remote_hint)
+}
+
+/// Reads one line from standard input and trims it. A read error is ignored.
+fn read_trimmed_line() -> String {
+    let mut line = String::new();
+    let _ = std::io::stdin().lock().read_line(&mut line);
+    line.trim().to_owned()
+}
+
 /// Runs `work` on another thread and returns its result, or `None` after `timeout`. The thread is
 /// not stopped.
 fn run_with_timeout<T: Send + 'static>(
@@ -403,20 +413,29 @@ fn run_with_timeout<T: Send + 'static>(
     spawn_detached(work).recv_timeout(timeout).ok()
 }
 
-/// Runs `work` on a detached thread, and returns a receiver for its result.
+/// Like [`try_spawn_detached`], but panics if no thread can be started.
+#[expect(clippy::expect_used, reason = "`std::thread::spawn` panics in the same way")]
 fn spawn_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
+    try_spawn_detached(work).expect("failed to spawn thread")
+}
+
+/// Runs `work` on a detached thread, and returns a receiver for its result.
+pub(super) fn try_spawn_detached<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> std::io::Result<Receiver<T>> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    std::thread::spawn(move || drop(sender.send(work())));
-    receiver
+    std::thread::Builder::new().spawn(move || drop(sender.send(work())))?;
+    Ok(receiver)
 }
 
 /// Returns the local operator as `user@host`. Under sudo, that is the invoking user.
 pub fn operator_identity() -> String {
     let user = std::env::var("SUDO_USER")
         .or_else(|_| std::env::var("USER"))
-        .or_else(|_| std::env::var("LOGNAME"));
+        .or_else(|_| std::env::var("LOGNAME"))
+        .unwrap_or_else(|_| "root".to_owned());
     let uname = rustix::system::uname();
-    format!("{}@{}", user.unwrap_or_else(|_| "root".to_owned()), uname.nodename().to_string_lossy())
+    format!("{user}@{}", uname.nodename().to_string_lossy())
 }
 
 #[cfg(test)]

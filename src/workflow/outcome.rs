@@ -39,7 +39,10 @@ impl RunReport {
         } else {
             self.text.iter().for_each(|block| report::print_data(block));
         }
-        self.verdict?.iter().for_each(|line| report::print_message(line));
+
+        for line in self.verdict? {
+            report::print_message(&line);
+        }
         Ok(())
     }
 }
@@ -67,7 +70,9 @@ pub fn finish_convergence(
     results: &HostResults,
     idle_state: &str,
 ) -> Result<()> {
-    let record = RunRecord::new(operation.run_result(run::all_succeeded(results)), results);
+    let result = operation.run_result(run::all_succeeded(results));
+    let record = RunRecord::new(result, results);
+
     finish_run(operation, &record, |operation| {
         let document = json!({
             "run": operation.run_id,
@@ -84,25 +89,21 @@ pub fn finish_convergence(
 
 /// Returns the result of each host as JSON, with secrets masked.
 pub fn hosts_json(operation: &Operation, results: &HostResults) -> Vec<Value> {
-    report::plan::host_results_json(
-        &host_result_rows(operation.cluster, results),
-        &operation.masker,
-    )
+    let rows = host_result_rows(operation.cluster, results);
+    report::plan::host_results_json(&rows, &operation.masker)
 }
 
 /// Renders the result of each host as a table, with secrets masked.
 pub fn hosts_table(operation: &Operation, results: &HostResults) -> String {
-    report::plan::render_run_summary(
-        &host_result_rows(operation.cluster, results),
-        operation.context.color,
-        &operation.masker,
-    )
+    let rows = host_result_rows(operation.cluster, results);
+    report::plan::render_run_summary(&rows, operation.context.color, &operation.masker)
 }
 
 /// Returns the name, the roles and the result of each host, in inventory order.
 fn host_result_rows(cluster: &Cluster, results: &HostResults) -> Vec<(String, String, HostResult)> {
-    let row = |n: &Node| {
-        results.get(&n.name).map(|r| (n.name.clone(), NodeRole::format_list(&n.roles), r.clone()))
+    let row = |node: &Node| {
+        let result = results.get(&node.name)?;
+        Some((node.name.clone(), NodeRole::format_list(&node.roles), result.clone()))
     };
     cluster.nodes.iter().filter_map(row).collect()
 }
@@ -117,48 +118,49 @@ fn evaluate_results(
     operation: &Operation,
     idle_state: &str,
 ) -> Result<Vec<String>> {
-    let stopped: Vec<(&str, StopKind)> = results
-        .iter()
-        .filter_map(|(node, r)| Some((node.as_str(), r.stopped.as_ref()?.kind)))
-        .collect();
     if operation.interrupt.is_requested() {
         return Err(interrupted_error());
     }
+    if results.values().any(|result| result.stopped.is_some()) {
+        return Err(stopped_hosts_error(operation, results));
+    }
+    Ok(vec![format_success(results, idle_state, operation.elapsed_seconds())])
+}
 
-    let seconds = operation.elapsed_seconds();
-    if stopped.is_empty() {
-        let done: usize = results.values().map(|r| r.done.len()).sum();
-        return Ok(vec![match done {
-            0 => {
-                format!("nothing to do: all {} hosts are {idle_state} ({seconds} s)", results.len())
-            }
-            n => {
-                let busy = results.values().filter(|r| !r.done.is_empty()).count();
-                format!(
-                    "done: {} on {} in {seconds} s",
-                    format_count(n, "action"),
-                    format_count(busy, "host")
-                )
-            }
-        }]);
+/// Formats the closing line of a run in which all hosts finished.
+fn format_success(results: &HostResults, idle_state: &str, seconds: u64) -> String {
+    let action_count: usize = results.values().map(|result| result.done.len()).sum();
+    if action_count == 0 {
+        return format!(
+            "nothing to do: all {} hosts are {idle_state} ({seconds} s)",
+            results.len()
+        );
     }
 
-    let refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused)
-        && results.values().all(|r| r.done.is_empty());
-    let kind = if refused { ErrorKind::Refused } else { ErrorKind::Incomplete };
-    let all: Vec<&str> = stopped.iter().map(|(node, _)| *node).collect();
-    let message = format!(
-        "not finished on {}\n{}",
-        all.join(", "),
-        run::format_stop_reasons(results).join("\n")
-    );
-    let hints = operation.monitor.hints_for(
-        stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown).map(|(node, _)| *node),
-    );
-    let error = hints
-        .into_iter()
-        .fold(Error::new(kind, operation.masker.mask(message.trim_end())), Error::hint);
-    Err(error.hint(RERUN_HINT))
+    let changed_host_count = results.values().filter(|result| !result.done.is_empty()).count();
+    let actions = format_count(action_count, "action");
+    let hosts = format_count(changed_host_count, "host");
+    format!("done: {actions} on {hosts} in {seconds} s")
+}
+
+/// Builds the error for a run in which at least one host has stopped.
+fn stopped_hosts_error(operation: &Operation, results: &HostResults) -> Error {
+    let stopped: Vec<(&str, StopKind)> = results
+        .iter()
+        .filter_map(|(node, result)| Some((node.as_str(), result.stopped.as_ref()?.kind)))
+        .collect();
+
+    let all_refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused);
+    let nothing_done = results.values().all(|result| result.done.is_empty());
+    let kind = if all_refused && nothing_done { ErrorKind::Refused } else { ErrorKind::Incomplete };
+
+    let names: Vec<&str> = stopped.iter().map(|(node, _)| *node).collect();
+    let reasons = run::format_stop_reasons(results).join("\n");
+    let message = format!("not finished on {}\n{reasons}", names.join(", "));
+
+    let unreachable = stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown);
+    let hints = operation.monitor.hints_for(unreachable.map(|(node, _)| *node));
+    Error::new(kind, operation.masker.mask(message.trim_end())).with_hints(hints).hint(RERUN_HINT)
 }
 
 /// Returns the error for a run that the operator interrupted and that can be resumed.

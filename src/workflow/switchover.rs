@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 pub use execute::{StopOnDrop, SwitchoverOutcome, execute_switchover, with_gap_measurement};
 use remote::{CommandExit, CommandOutput, CommandRequest};
 use serde_json::{Value, json};
-use verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
+use verify::{POLL_INTERVAL, RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
 pub use warm_wait::{WarmWaitOptions, wait_for_warm_standby};
 
 use crate::cli::ChangeOptions;
@@ -53,6 +53,8 @@ pub const ACCEPTABLE_CHECKS: &[CheckName] = &[
 /// The check that both masters have the same MooseFS version. It cannot be accepted for a move to
 /// an older master, which would not start with a newer one's metadata.
 pub const SAME_VERSIONS: CheckName = CheckName::SameVersions;
+/// Maximum time for mfsmaster to test its configuration.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The master from which the service moves, and the master to which it moves.
 #[derive(Clone, Copy)]
@@ -169,10 +171,9 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     playbook.gates.retain(|check| !request.skipped_checks.contains(check));
 
     let mut operation = Operation::new(context, &cluster)?;
-    request
-        .to
-        .as_deref()
-        .map_or(Ok(()), |name| require_master(&cluster, "--to", name).map(drop))?;
+    if let Some(name) = &request.to {
+        require_master(&cluster, "--to", name)?;
+    }
 
     let mut snapshot =
         lock_and_take_snapshot(&mut operation, request.command_name, request.change.dry_run)?;
@@ -189,49 +190,20 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
         .into_iter()
         .filter(|name| can_accept_failure(*name, direction, &snapshot))
         .collect();
-    let mut preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
-    if request.wait_for_resync && is_blocked_only_by_resync(&preflight, &acceptable) {
-        wait_for_resync(&mut operation, direction)?;
-        snapshot = take_snapshot(&mut operation);
-        preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
-    }
+    let preflight = wait_for_standby_and_evaluate(
+        &mut operation,
+        &playbook,
+        request,
+        direction,
+        &acceptable,
+        &mut snapshot,
+    )?;
 
-    let can_move = preflight.iter().all(|check| check.passed || acceptable.contains(&check.name));
-    if can_move && !request.change.dry_run && !request.warm_wait.cold {
-        wait_for_warm_standby(&mut operation, &mut snapshot)?;
-        preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
-    }
-
-    let forecast = timings::describe_expected_pause(
-        &operation.past_switchover_timings(),
-        Some(&snapshot.report),
-    );
+    let past_timings = operation.past_switchover_timings();
+    let forecast = timings::describe_expected_pause(&past_timings, Some(&snapshot.report));
     if request.change.dry_run {
-        let document = |plan: Value| {
-            json!({
-                "from": direction.from.name,
-                "to": direction.to.name,
-                "gates": preflight,
-                "forecast": forecast,
-                "warm_standby": WarmStandbyView::of_standby(&snapshot.report),
-                "plan": plan,
-            })
-        };
-
-        print_preview(
-            &operation,
-            &preflight,
-            &plan_switchover(&playbook, direction, &snapshot)?,
-            false,
-            document,
-        );
-        if !context.is_json() {
-            let from = &direction.from.name;
-            let to = &direction.to.name;
-            report::print_data(&format!(
-                "switchover {from} → {to}: {forecast}\ndry run: nothing was changed"
-            ));
-        }
+        let plan = plan_switchover(&playbook, direction, &snapshot)?;
+        print_dry_run(&operation, direction, &snapshot, &preflight, &plan, &forecast);
         return ensure_preflight_passed(&operation, &preflight, &acceptable);
     }
 
@@ -251,6 +223,61 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     finish_run(&mut operation, &record, |operation| {
         Ok(switchover_report(operation, request, direction, &outcome))
     })
+}
+
+/// Evaluates the preflight checks, and waits for a resync and for the warm standby if the request
+/// allows it. Each wait updates `snapshot` and the returned results.
+fn wait_for_standby_and_evaluate(
+    operation: &mut Operation,
+    playbook: &Playbook,
+    request: &SwitchoverRequest,
+    direction: SwitchoverDirection,
+    acceptable: &[CheckName],
+    snapshot: &mut ClusterSnapshot,
+) -> Result<Vec<CheckResult>> {
+    let mut preflight = evaluate_preflight(playbook, request, direction, snapshot);
+    if request.wait_for_resync && is_blocked_only_by_resync(&preflight, acceptable) {
+        wait_for_resync(operation, direction)?;
+        *snapshot = take_snapshot(operation);
+        preflight = evaluate_preflight(playbook, request, direction, snapshot);
+    }
+
+    let can_move = preflight.iter().all(|check| check.passed || acceptable.contains(&check.name));
+    if can_move && !request.change.dry_run && !request.warm_wait.cold {
+        wait_for_warm_standby(operation, snapshot)?;
+        preflight = evaluate_preflight(playbook, request, direction, snapshot);
+    }
+    Ok(preflight)
+}
+
+/// Prints the preflight results, the plan and the expected pause.
+fn print_dry_run(
+    operation: &Operation,
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+    preflight: &[CheckResult],
+    plan: &ClusterPlan,
+    forecast: &str,
+) {
+    let document = |plan: Value| {
+        json!({
+            "from": direction.from.name,
+            "to": direction.to.name,
+            "gates": preflight,
+            "forecast": forecast,
+            "warm_standby": WarmStandbyView::of_standby(&snapshot.report),
+            "plan": plan,
+        })
+    };
+    print_preview(operation, preflight, plan, false, document);
+
+    if !operation.context.is_json() {
+        let from = &direction.from.name;
+        let to = &direction.to.name;
+        report::print_data(&format!(
+            "switchover {from} → {to}: {forecast}\ndry run: nothing was changed"
+        ));
+    }
 }
 
 /// Returns whether the operator may skip the failed preflight check `name`. A version mismatch is
@@ -274,10 +301,13 @@ fn evaluate_preflight(
     snapshot: &ClusterSnapshot,
 ) -> Vec<CheckResult> {
     let mut preflight = direction.run_preflight_checks(&playbook.gates, snapshot);
-    for result in preflight.iter_mut().filter(|g| {
-        !g.passed && !request.is_nested && can_accept_failure(g.name, direction, snapshot)
-    }) {
-        result.fix += &format!("; if that cannot be done now, add `--accept {}`", result.name);
+    for result in &mut preflight {
+        let suggests_accept = !result.passed
+            && !request.is_nested
+            && can_accept_failure(result.name, direction, snapshot);
+        if suggests_accept {
+            result.fix += &format!("; if that cannot be done now, add `--accept {}`", result.name);
+        }
     }
     preflight
 }
@@ -297,15 +327,18 @@ fn choose_direction<'a>(
         .iter()
         .find_map(recorded_target)
         .filter(|name| masters.iter().any(|n| n.name == *name));
-    if let (Some(unfinished_target), None) = (&unfinished_target, &request.to) {
+
+    if let Some(unfinished_target) = &unfinished_target
+        && request.to.is_none()
+    {
         report::print_message(&format!(
             "an earlier switchover to {unfinished_target} was not finished: continuing it"
         ));
     }
 
     let direction = SwitchoverDirection::from_active(cluster, state);
-    let targets_active =
-        request.to.clone().or(unfinished_target).is_some_and(|to| to == direction.from.name);
+    let target = request.to.clone().or(unfinished_target);
+    let targets_active = target.is_some_and(|name| name == direction.from.name);
     if targets_active { direction.reversed() } else { direction }
 }
 
@@ -321,15 +354,16 @@ fn refresh_configuration_trial(
     if facts.ha_agent.trial.is_none() {
         return;
     }
-    let trial = CommandRequest::new([HA_SCRIPT, "trial"]).with_timeout(Duration::from_secs(300));
-    if let Ok(CommandOutput { exit: CommandExit::Code(status), stdout, .. }) =
-        operation.fleet.with_connection(&direction.to.name, |transport| {
-            transport.run(&trial).map_err(|error| error.to_string())
-        })
-    {
-        facts.ha_agent.trial =
-            MasterTrialResult::from_command_output(status, &String::from_utf8_lossy(&stdout))
-                .or(facts.ha_agent.trial.take());
+
+    let trial = CommandRequest::new([HA_SCRIPT, "trial"]).with_timeout(TRIAL_TIMEOUT);
+    let output = operation.fleet.with_connection(&direction.to.name, |transport| {
+        transport.run(&trial).map_err(|error| error.to_string())
+    });
+    let Ok(CommandOutput { exit: CommandExit::Code(status), stdout, .. }) = output else { return };
+
+    let stdout = String::from_utf8_lossy(&stdout);
+    if let Some(result) = MasterTrialResult::from_command_output(status, &stdout) {
+        facts.ha_agent.trial = Some(result);
     }
 }
 
@@ -349,14 +383,17 @@ fn wait_for_running_switchover(
         + RECONNECT_TIMEOUT;
     let serving_checks = [PreflightCheck::OneActive, PreflightCheck::MasterAnswers];
     let mut announced = false;
-    while has_unfinished_switchover(&snapshot, direction.from)
-        || has_unfinished_switchover(&snapshot, direction.to)
-    {
+
+    while is_switchover_unfinished(&snapshot, direction) {
         let is_settled = step::is_primary(direction.cluster, &snapshot.state, &direction.to.name)
-            || direction.run_preflight_checks(&serving_checks, &snapshot).iter().all(|g| g.passed);
+            || direction
+                .run_preflight_checks(&serving_checks, &snapshot)
+                .iter()
+                .all(|check| check.passed);
         if is_settled || operation.interrupt.is_requested() || Instant::now() > deadline {
             break;
         }
+
         if !announced {
             operation.monitor.print_note(&format!(
                 "{} is taking over: waiting until it has finished",
@@ -364,7 +401,7 @@ fn wait_for_running_switchover(
             ));
             announced = true;
         }
-        thread::sleep(Duration::from_secs(1));
+        thread::sleep(POLL_INTERVAL);
         snapshot = take_snapshot(operation);
     }
     snapshot
@@ -377,13 +414,27 @@ pub fn settle_earlier_switchover(operation: &mut Operation) -> ClusterSnapshot {
     let direction =
         choose_direction(operation.cluster, &SwitchoverRequest::default(), &snapshot.state);
     let snapshot = wait_for_running_switchover(operation, direction, snapshot);
-    for master in [direction.from, direction.to]
-        .into_iter()
-        .filter(|master| has_unfinished_switchover(&snapshot, master))
-    {
-        execute::mark_switchover_finished(operation, master);
-    }
+    remove_switchover_records(operation, direction, &snapshot);
     snapshot
+}
+
+/// Marks the switchover as finished on each master that has a record of it in `snapshot`.
+fn remove_switchover_records(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+) {
+    for master in [direction.from, direction.to] {
+        if has_unfinished_switchover(snapshot, master) {
+            execute::mark_switchover_finished(operation, master);
+        }
+    }
+}
+
+/// Returns whether either master has the record of an unfinished switchover.
+fn is_switchover_unfinished(snapshot: &ClusterSnapshot, direction: SwitchoverDirection) -> bool {
+    has_unfinished_switchover(snapshot, direction.from)
+        || has_unfinished_switchover(snapshot, direction.to)
 }
 
 /// Returns whether `node` has the record of a switchover that was started and not yet marked as
@@ -409,29 +460,35 @@ fn finish_when_already_active(
         PostChangeCheck::ReplicationInSyncAgain,
     ];
     let mut results = direction.run_verification_checks(&checks, snapshot, snapshot);
-    let unfinished = has_unfinished_switchover(snapshot, direction.from)
-        || has_unfinished_switchover(snapshot, direction.to);
+    let unfinished = is_switchover_unfinished(snapshot, direction);
 
     if unfinished && !request.change.dry_run {
-        if results.iter().any(|a| !a.passed) {
+        if results.iter().any(|check| !check.passed) {
             results = wait_for_checks(operation, direction, snapshot, &checks, RECONNECT_TIMEOUT);
         }
         operation.changed = true;
-        for node in [direction.from, direction.to]
-            .into_iter()
-            .filter(|n| has_unfinished_switchover(snapshot, n))
-        {
-            execute::mark_switchover_finished(operation, node);
-        }
+        remove_switchover_records(operation, direction, snapshot);
     }
 
-    let context = operation.context;
-    let passed = results.iter().all(|a| a.passed);
+    report_already_active(operation.context, request, direction, &results, unfinished)
+}
+
+/// Prints the result for a target that was already active, and fails if a check did not pass.
+/// `unfinished` is whether an earlier switchover had left its record.
+fn report_already_active(
+    context: &CommandContext,
+    request: &SwitchoverRequest,
+    direction: SwitchoverDirection,
+    results: &[CheckResult],
+    unfinished: bool,
+) -> Result<()> {
+    let passed = results.iter().all(|check| check.passed);
     let result = match (passed, unfinished) {
         (false, _) => RunResult::Incomplete,
         (true, true) => RunResult::Done,
         (true, false) => RunResult::NothingToDo,
     };
+
     if context.is_json() && !request.is_nested {
         report::print_json(
             &json!({ "result": result, "active": direction.to.name, "checks": results }),
@@ -439,7 +496,7 @@ fn finish_when_already_active(
     } else if !context.is_json() && !passed {
         report::print_data(&report::preflight::render_check_results(
             "Checks",
-            &results,
+            results,
             context.color,
         ));
     }
@@ -448,7 +505,7 @@ fn finish_when_already_active(
         let message = format!(
             "{} is active already, but there are problems{}",
             direction.to.name,
-            report::preflight::format_failed_checks(&results)
+            report::preflight::format_failed_checks(results)
         );
         return Err(
             Error::new(ErrorKind::Incomplete, message).hint("`mfsctl status` shows what to do")
@@ -468,9 +525,12 @@ fn finish_when_already_active(
 /// readiness or accepted, so that waiting may be enough.
 fn is_blocked_only_by_resync(preflight: &[CheckResult], accepted: &[CheckName]) -> bool {
     let resync_checks = [CheckName::ReplicationInSync, CheckName::StandbyReady];
-    let may_fail = |g: &CheckResult| resync_checks.contains(&g.name) || accepted.contains(&g.name);
-    preflight.iter().any(|g| !g.passed && g.name == resync_checks[0])
-        && preflight.iter().all(|g| g.passed || may_fail(g))
+    let may_fail =
+        |check: &CheckResult| resync_checks.contains(&check.name) || accepted.contains(&check.name);
+
+    let is_out_of_sync =
+        preflight.iter().any(|check| !check.passed && check.name == CheckName::ReplicationInSync);
+    is_out_of_sync && preflight.iter().all(|check| check.passed || may_fail(check))
 }
 
 /// Waits on the active master until DRBD is in sync, and shows the progress.
@@ -489,15 +549,14 @@ fn wait_for_resync(operation: &mut Operation, direction: SwitchoverDirection) ->
     let waited = operation.fleet.with_slot(node, |slot| {
         let transport =
             slot.transport().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
-        execute_action(&action, transport, interrupt, &progress).map(drop).map_err(|error| {
-            match error {
-                ActionError::Interrupted => Error::interrupted_before_change(),
-                error => {
-                    Error::new(ErrorKind::Refused, format!("{node}: {}: {error}", action.title))
-                        .nothing_changed()
-                }
+        match execute_action(&action, transport, interrupt, &progress) {
+            Ok(_) => Ok(()),
+            Err(ActionError::Interrupted) => Err(Error::interrupted_before_change()),
+            Err(error) => {
+                let message = format!("{node}: {}: {error}", action.title);
+                Err(Error::new(ErrorKind::Refused, message).nothing_changed())
             }
-        })
+        }
     });
     waited.unwrap_or(Ok(()))
 }
@@ -520,10 +579,10 @@ fn switchover_report(
     moved: &SwitchoverOutcome,
 ) -> RunReport {
     let color = operation.context.color;
-    let SwitchoverOutcome { status: end, checks, timings: receipt, .. } = moved;
+    let SwitchoverOutcome { status, checks, timings: receipt, .. } = moved;
     let document = json!({
         "run": operation.run_id,
-        "result": RunResult::from(*end),
+        "result": RunResult::from(*status),
         "from": direction.from.name,
         "to": direction.to.name,
         "seconds": operation.elapsed_seconds(),
@@ -531,7 +590,7 @@ fn switchover_report(
         "receipt": receipt,
     });
 
-    let checks = (*end != SwitchoverStatus::RolledBack)
+    let checks = (*status != SwitchoverStatus::RolledBack)
         .then(|| report::preflight::render_check_results("Checks", checks, color));
     let timings = receipt
         .as_ref()

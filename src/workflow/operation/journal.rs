@@ -2,7 +2,7 @@
 //! [`Operation::journal_start`] and [`Operation::journal_end`].
 
 use super::{Operation, operator_identity};
-use crate::engine::run::{self, HostResults};
+use crate::engine::run::{self, HostResult, HostResults};
 use crate::engine::{history, lock};
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::{
@@ -32,10 +32,7 @@ impl Operation<'_> {
     /// the operator has interrupted it or no journal can be written.
     pub fn journal_start(&mut self) -> Result<()> {
         if self.interrupt.is_requested() && !self.changed {
-            return Err(Error::new(
-                crate::error::ErrorKind::Interrupted,
-                "stopped by the operator",
-            ));
+            return Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"));
         }
 
         crate::engine::interrupt::keep_result_after_interrupt();
@@ -53,6 +50,7 @@ impl Operation<'_> {
             command: self.masker.mask(&remote::shell::shell_join(&command)),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
+
         self.start_journaled = true;
         self.changed = true;
         self.write_journal_entry(&JournalEntry::Begin(begin))
@@ -109,38 +107,35 @@ impl Operation<'_> {
         }
         self.end_journaled = true;
 
-        let hosts = record
-            .hosts
-            .iter()
-            .map(|(node, result)| {
-                let done = result
-                    .done
-                    .iter()
-                    .map(|(stage, title)| self.masker.mask(&format!("{stage}: {title}")))
-                    .collect();
-                let stopped = result
-                    .stopped
-                    .as_ref()
-                    .map(|s| self.masker.mask(&format!("{}: {}", s.stage, s.reason)));
-                (node.clone(), HostRunRecord { done, stopped })
-            })
-            .collect();
-
-        let result = record.result.as_str();
-        let timings = record.receipt.cloned();
-        let drill = record.drill.cloned().map(Box::new);
+        let hosts =
+            record.hosts.iter().map(|(node, result)| (node.clone(), self.host_record(result)));
         let end = RunEnd {
             run: self.run_id.clone(),
             time: timestamp_now(),
-            result: result.to_owned(),
+            result: record.result.as_str().to_owned(),
             seconds: self.elapsed_seconds(),
-            hosts,
-            timings,
-            drill,
+            hosts: hosts.collect(),
+            timings: record.receipt.cloned(),
+            drill: record.drill.cloned().map(Box::new),
         };
+
         if let Err(error) = self.write_journal_entry(&JournalEntry::End(end)) {
             self.monitor.print_note(&format!("warning: {error}"));
         }
+    }
+
+    /// Converts the result of a host to its form in the journal, with secrets masked.
+    fn host_record(&self, result: &HostResult) -> HostRunRecord {
+        let done = result
+            .done
+            .iter()
+            .map(|(stage, title)| self.masker.mask(&format!("{stage}: {title}")))
+            .collect();
+        let stopped = result
+            .stopped
+            .as_ref()
+            .map(|s| self.masker.mask(&format!("{}: {}", s.stage, s.reason)));
+        HostRunRecord { done, stopped }
     }
 
     /// Returns the timings of this cluster's completed switchovers from the local journal, oldest
@@ -161,16 +156,12 @@ impl Operation<'_> {
         let line = serde_json::to_string(entry).map_err(|e| Error::failed(e.to_string()))?;
         let mut written_on_master = false;
         for node in &self.locked_masters {
-            match self
-                .fleet
-                .slot(node)
-                .transport()
-                .map(|t| lock::append_to_master_journal(t, &line))
-            {
-                Some(Err(error)) => self.monitor.print_note(&format!(
+            let Some(transport) = self.fleet.slot(node).transport() else { continue };
+            match lock::append_to_master_journal(transport, &line) {
+                Ok(_) => written_on_master = true,
+                Err(error) => self.monitor.print_note(&format!(
                     "warning: {node}: not written to this node's journal: {error}"
                 )),
-                result => written_on_master |= result.is_some(),
             }
         }
 

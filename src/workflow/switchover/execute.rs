@@ -25,6 +25,9 @@ use crate::step::{self, ClusterState};
 use crate::workflow::observe::{ClusterSnapshot, take_snapshot};
 use crate::workflow::operation::Operation;
 
+/// Maximum time to remove a master's record of the switchover.
+const UNYIELD_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The outcome of one move of the service.
 pub struct SwitchoverOutcome {
     pub status: SwitchoverStatus,
@@ -43,27 +46,26 @@ impl SwitchoverOutcome {
         let reason = &self.reason;
         match self.status {
             SwitchoverStatus::Done => Ok(()),
-            SwitchoverStatus::RolledBack => Err(Error::new(
-                ErrorKind::RolledBack,
-                format!("{reason}\n{} serves as before", direction.from.name),
-            )
-            .hint("fix what is shown above, then run the same command again")),
-            SwitchoverStatus::Incomplete => Err(Error::new(
-                ErrorKind::Incomplete,
-                format!("{} has taken over, but there are problems{reason}", direction.to.name),
-            )
-            .hint(
+            SwitchoverStatus::RolledBack => {
+                let message = format!("{reason}\n{} serves as before", direction.from.name);
+                Err(Error::new(ErrorKind::RolledBack, message)
+                    .hint("fix what is shown above, then run the same command again"))
+            }
+            SwitchoverStatus::Incomplete => {
+                let message =
+                    format!("{} has taken over, but there are problems{reason}", direction.to.name);
+                Err(Error::new(ErrorKind::Incomplete, message).hint(
                 "this is not undone automatically: fix what is shown above; `mfsctl status` shows \
                  the current state",
-            )),
-            SwitchoverStatus::Unknown => Err(Error::new(
-                ErrorKind::Unknown,
-                format!("the result is not known: {reason}"),
-            )
-            .hint(
-                "the nodes continue by themselves; check with `mfsctl status`, or run the same \
-                 command again: it resumes the switchover",
-            )),
+            ))
+            }
+            SwitchoverStatus::Unknown => {
+                let message = format!("the result is not known: {reason}");
+                Err(Error::new(ErrorKind::Unknown, message).hint(
+                    "the nodes continue by themselves; check with `mfsctl status`, or run the same \
+                     command again: it resumes the switchover",
+                ))
+            }
         }
     }
 }
@@ -78,15 +80,17 @@ pub fn execute_switchover(
 ) -> Result<SwitchoverOutcome> {
     let plan = plan_switchover(playbook, direction, before)?;
     let began = Instant::now();
-    let ((mut results, undo, (end, reason, checks)), gap) =
+
+    let ((mut results, undo, outcome), gap) =
         with_gap_measurement(operation, before, |operation| {
             let results = operation.run_plan(&plan);
             let undo = UndoAttempt::run_if_needed(operation, direction, &plan, &results);
             let outcome = await_switchover_result(operation, playbook, direction, before, &results);
             (results, undo, outcome)
         });
+    let (status, reason, checks) = outcome;
 
-    let moved = matches!(end, SwitchoverStatus::Done | SwitchoverStatus::Incomplete);
+    let moved = matches!(status, SwitchoverStatus::Done | SwitchoverStatus::Incomplete);
     // The nodes have completed the move by themselves, so the plan's last stage did not run.
     if moved && !all_succeeded(&results) {
         mark_switchover_finished(operation, direction.from);
@@ -104,7 +108,7 @@ pub fn execute_switchover(
             &before.report,
         )
     });
-    Ok(SwitchoverOutcome { status: end, reason, checks, timings: receipt, results })
+    Ok(SwitchoverOutcome { status, reason, checks, timings: receipt, results })
 }
 
 /// Sets a stop flag on drop. Helper threads thus also end if the work that they accompany panics,
@@ -130,13 +134,16 @@ pub fn with_gap_measurement<T>(
     let observer = choose_gap_observer(cluster, before);
     let vip = cluster.vip.address.to_string();
     let port = master_client_port(cluster);
+
     thread::scope(|scope| {
         let probe = observer
             .map(|node| scope.spawn(|| gap_probe::measure_gap(connector, node, &vip, port, &stop)));
         let stop_guard = StopOnDrop(&stop);
         let result = work(operation);
         drop(stop_guard);
-        (result, probe.and_then(|p| p.join().ok()).flatten())
+
+        let gap = probe.and_then(|probe| probe.join().ok()).flatten();
+        (result, gap)
     })
 }
 
@@ -152,10 +159,12 @@ fn choose_gap_observer<'a>(cluster: &'a Cluster, snapshot: &ClusterSnapshot) -> 
 /// Removes a master's record of the switchover. As long as it has one, the next run completes this
 /// move instead of starting another, so an interrupted run leaves it.
 pub(super) fn mark_switchover_finished(operation: &mut Operation, master: &Node) {
-    let request = CommandRequest::new([HA_SCRIPT, "unyield"]).with_timeout(Duration::from_secs(30));
-    if !operation.interrupt.is_requested()
-        && let Some(Err(error)) = operation.fleet.run_if_connected(&master.name, &request)
-    {
+    if operation.interrupt.is_requested() {
+        return;
+    }
+
+    let request = CommandRequest::new([HA_SCRIPT, "unyield"]).with_timeout(UNYIELD_TIMEOUT);
+    if let Some(Err(error)) = operation.fleet.run_if_connected(&master.name, &request) {
         operation.monitor.print_note(&format!("warning: {error}"));
     }
 }
@@ -178,10 +187,11 @@ impl UndoAttempt {
         results: &HostResults,
     ) -> Option<Self> {
         let committed = results.values().any(|r| r.committed);
-        if committed
-            || all_succeeded(results)
-            || target_is_primary(direction, &take_snapshot(operation).state)
-        {
+        if committed || all_succeeded(results) {
+            return None;
+        }
+        let snapshot = take_snapshot(operation);
+        if target_is_primary(direction, &snapshot.state) {
             return None;
         }
 
@@ -218,10 +228,13 @@ impl UndoAttempt {
         } else {
             self.failures.iter().for_each(|event| operation.monitor.show_event(event));
         }
+
         for (node, undone) in self.results {
             let result = results.entry(node).or_default();
             result.done.extend(undone.done);
-            result.stopped = result.stopped.take().or(undone.stopped.filter(|_| !target_took_over));
+            if result.stopped.is_none() && !target_took_over {
+                result.stopped = undone.stopped;
+            }
         }
     }
 }

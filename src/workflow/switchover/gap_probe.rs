@@ -65,9 +65,10 @@ fn longest_gap_ms(samples: &[GapSample]) -> Option<u64> {
             missed = true;
             continue;
         }
-        if let (Some(last), true) = (last, missed) {
-            let now: f64 = (at - last) * 1000.0;
-            gap = gap.max(Some(now.round() as u64));
+
+        if missed && let Some(last) = last {
+            let gap_ms: f64 = (at - last) * 1000.0;
+            gap = gap.max(Some(gap_ms.round() as u64));
         }
         last = Some(*at);
         missed = false;

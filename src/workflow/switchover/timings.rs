@@ -14,6 +14,11 @@ use crate::health::warm_standby::{BASE_PAUSE_MS, WarmStandbyView};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::report::format;
 
+/// Maximum time to fetch a master's timeline.
+const TIMELINE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How much older than the request the first step may look, because of latency.
+const LATENCY_ALLOWANCE_MS: u64 = 250;
+
 /// Fetches the timelines of both masters and merges them, with times relative to `requested_at`,
 /// when the switchover was requested. A master whose timeline cannot be fetched is left out.
 pub fn collect_switchover_timings(
@@ -25,14 +30,13 @@ pub fn collect_switchover_timings(
 ) -> SwitchoverTimings {
     let from = &direction.from.name;
     let to = &direction.to.name;
+    let request = CommandRequest::new([HA_SCRIPT, "timeline"])
+        .with_timeout(TIMELINE_TIMEOUT)
+        .with_log_detail(LogDetail::Full);
+
     let mut phases = Vec::new();
     for node in [from, to] {
-        let Some(Ok(output)) = fleet.run_if_connected(
-            node,
-            &CommandRequest::new([HA_SCRIPT, "timeline"])
-                .with_timeout(Duration::from_secs(20))
-                .with_log_detail(LogDetail::Full),
-        ) else {
+        let Some(Ok(output)) = fleet.run_if_connected(node, &request) else {
             continue;
         };
         phases.extend(parse_timeline(node, &output.stdout_text(), requested_at.elapsed()));
@@ -61,11 +65,11 @@ fn parse_timeline(node: &str, text: &str, since_request: Duration) -> Vec<Switch
     let now = text.lines().find_map(|l| l.strip_prefix("now ")?.trim().parse::<u64>().ok());
     let Some(now) = now else { return Vec::new() };
     let since = u64::try_from(since_request.as_millis()).unwrap_or(u64::MAX);
-    // A quarter of a second of latency may make the first step look older than the request.
+
     let step = |line: &str| {
         let (at, step) = line.split_once(' ')?;
         let age = now.checked_sub(at.parse::<u64>().ok()?)? * 10;
-        (age <= since.saturating_add(250)).then(|| SwitchoverPhase {
+        (age <= since.saturating_add(LATENCY_ALLOWANCE_MS)).then(|| SwitchoverPhase {
             node: node.to_owned(),
             step: step.to_owned(),
             at_ms: since.saturating_sub(age),
@@ -96,6 +100,7 @@ pub fn describe_expected_pause(
     } else {
         measured_load_ms.unwrap_or_else(|| estimate_load_ms(inodes.unwrap_or_default().into()))
     };
+
     let gaps = comparable_gaps(history, inodes, is_warm, loading);
     let mut text = match gaps.as_slice() {
         [] if loading >= BASE_PAUSE_MS => format!(
@@ -107,28 +112,32 @@ pub fn describe_expected_pause(
         [] => "clients will stall for some seconds (no earlier switchover was measured from this \
                control node)"
             .to_owned(),
-        gaps => {
-            let seconds = |ms: &u64| *ms as f64 / 1000.0;
-            let first = gaps.first().map_or(0.0, seconds);
-            let last = gaps.last().map_or(0.0, seconds);
-            let median = gaps.get(gaps.len() / 2).map_or(0.0, seconds);
-            format!(
-                "clients will stall for about {median:.0} s ({first:.0} to {last:.0} s in {} \
-                 earlier switchovers)",
-                gaps.len()
-            )
-        }
+        gaps => describe_earlier_gaps(gaps),
     };
 
     if let Some(standby) = standby.filter(WarmStandbyView::is_worth_showing) {
         text += &format!("; {}", format::sanitize_line(&standby.to_string()));
     }
+
     let longest = gaps.last().copied().unwrap_or(BASE_PAUSE_MS + loading);
     if longest < CLIENT_TIMEOUT_MS {
         text
     } else {
         text + "; after two minutes their processes get errors"
     }
+}
+
+/// Describes the expected pause by the median and the range of the sorted `gaps`.
+fn describe_earlier_gaps(gaps: &[u64]) -> String {
+    let seconds = |ms: &u64| *ms as f64 / 1000.0;
+    let first = gaps.first().map_or(0.0, seconds);
+    let last = gaps.last().map_or(0.0, seconds);
+    let median = gaps.get(gaps.len() / 2).map_or(0.0, seconds);
+    format!(
+        "clients will stall for about {median:.0} s ({first:.0} to {last:.0} s in {} earlier \
+         switchovers)",
+        gaps.len()
+    )
 }
 
 /// Returns the sorted gaps of the last ten switchovers, as they would be with the current `inodes`
@@ -153,6 +162,7 @@ fn comparable_gaps(
             Some(scale_gap_to_inodes(timings, inodes)?.saturating_sub(loading_ms))
         }
     };
+
     let mut gaps: Vec<u64> = recent().filter_map(adjust).collect();
     gaps.sort_unstable();
     gaps

@@ -19,6 +19,8 @@ use crate::workflow::operation::Operation;
 pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time for which observing is retried while neither master is reachable.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time between two observations of the cluster.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How a switchover ended, according to the state of the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,37 +70,37 @@ pub fn wait_for_checks(
     timeout: Duration,
 ) -> Vec<CheckResult> {
     let started = Instant::now();
-    let mut since = started;
+    let mut timeout_start = started;
     loop {
         let now = take_snapshot(operation);
         let results = direction.run_verification_checks(checks, before, &now);
+
         // The first check shows whether the master responds.
-        let is_loading = results.first().is_some_and(|a| !a.passed)
+        let is_loading = results.first().is_some_and(|check| !check.passed)
             && step::is_primary(direction.cluster, &now.state, &direction.to.name);
         if is_loading && started.elapsed() < SERVING_TIMEOUT {
-            if since == started {
+            let is_first_restart = timeout_start == started;
+            if is_first_restart {
                 operation.monitor.print_note(&format!(
                     "{} is active, but does not answer yet: waiting until it serves",
                     direction.to.name
                 ));
             }
-            since = Instant::now();
+            timeout_start = Instant::now();
         }
 
         show_pending_check(operation, &results);
-        if results.iter().all(|a| a.passed)
-            || since.elapsed() > timeout
-            || operation.interrupt.is_requested()
-        {
+        let all_passed = results.iter().all(|check| check.passed);
+        if all_passed || timeout_start.elapsed() > timeout || operation.interrupt.is_requested() {
             return results;
         }
-        thread::sleep(Duration::from_secs(1));
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Shows the first check that does not pass yet as the reason for waiting.
 fn show_pending_check(operation: &Operation, checks: &[CheckResult]) {
-    if let Some(pending) = checks.iter().find(|c| !c.passed) {
+    if let Some(pending) = checks.iter().find(|check| !check.passed) {
         operation.monitor.show_waiting("all checks pass", &pending.to_string());
     }
 }
@@ -119,33 +121,26 @@ pub fn await_switchover_result(
     loop {
         let now = take_snapshot(operation);
         let checks = direction.run_verification_checks(&playbook.verify, before, &now);
-        if checks.iter().all(|c| c.passed) {
+        if checks.iter().all(|check| check.passed) {
             return (SwitchoverStatus::Done, String::new(), checks);
         }
 
-        let held = check_target_serves(direction.reversed(), &now).iter().all(|c| c.passed);
+        let source_serves =
+            check_target_serves(direction.reversed(), &now).iter().all(|check| check.passed);
         // A master that still serves although keepalived has elected its peer steps down when its
         // timeout expires, so that is not a rollback.
-        let elected = step::facts_of(&now.state, &direction.from.name)
+        let is_source_elected = step::facts_of(&now.state, &direction.from.name)
             .is_some_and(|f| f.ha_agent.requested_role.as_deref() == Some("master"));
-        if held && elected {
-            return (
-                SwitchoverStatus::RolledBack,
-                operation.masker.mask(&rollback_reason(results)),
-                checks,
-            );
+        if source_serves && is_source_elected {
+            let reason = operation.masker.mask(&rollback_reason(results));
+            return (SwitchoverStatus::RolledBack, reason, checks);
         }
 
-        if is_saving_or_loading(direction, &now)
-            && started.elapsed() < SERVING_TIMEOUT
-            && !operation.interrupt.is_requested()
-        {
+        let is_moving =
+            is_saving_or_loading(direction, &now) && started.elapsed() < SERVING_TIMEOUT;
+        if is_moving && !operation.interrupt.is_requested() {
             stall.last_progress = Instant::now();
         }
-
-        let blind = [direction.from, direction.to]
-            .iter()
-            .all(|n| step::facts_of(&now.state, &n.name).is_none());
         let missing = now
             .report
             .master_report()
@@ -153,33 +148,47 @@ pub fn await_switchover_result(
             .filter(|_| !operation.interrupt.is_requested());
         let waited = stall.update_and_elapsed(missing);
 
-        if blind && waited > UNREACHABLE_TIMEOUT {
-            return (
-                SwitchoverStatus::Unknown,
-                format!("neither {} nor {} can be reached", direction.from.name, direction.to.name),
-                checks,
-            );
+        let both_unreachable = [direction.from, direction.to]
+            .iter()
+            .all(|n| step::facts_of(&now.state, &n.name).is_none());
+        if both_unreachable && waited > UNREACHABLE_TIMEOUT {
+            let reason =
+                format!("neither {} nor {} can be reached", direction.from.name, direction.to.name);
+            return (SwitchoverStatus::Unknown, reason, checks);
         }
-
-        if !blind && waited > RECONNECT_TIMEOUT {
-            let failed = report::preflight::format_failed_checks(&checks);
-            if step::is_primary(direction.cluster, &now.state, &direction.to.name) {
-                return (SwitchoverStatus::Incomplete, failed, checks);
-            }
-            let why = match step::facts_of(&now.state, &direction.to.name) {
-                _ if held => format!(
-                    "{} serves, but keepalived has elected the other master{failed}",
-                    direction.from.name
-                ),
-                None => format!("{} cannot be reached{failed}", direction.to.name),
-                Some(_) => format!("no node serves yet{failed}"),
-            };
-            return (SwitchoverStatus::Unknown, why, checks);
+        if !both_unreachable && waited > RECONNECT_TIMEOUT {
+            let (status, reason) = classify_stalled_move(direction, &now, &checks, source_serves);
+            return (status, reason, checks);
         }
 
         show_pending_check(operation, &checks);
-        thread::sleep(Duration::from_secs(1));
+        thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Returns the status and the reason for a switchover whose checks did not pass in time.
+fn classify_stalled_move(
+    direction: SwitchoverDirection,
+    now: &ClusterSnapshot,
+    checks: &[CheckResult],
+    source_serves: bool,
+) -> (SwitchoverStatus, String) {
+    let failed = report::preflight::format_failed_checks(checks);
+    if step::is_primary(direction.cluster, &now.state, &direction.to.name) {
+        return (SwitchoverStatus::Incomplete, failed);
+    }
+
+    let reason = if source_serves {
+        format!(
+            "{} serves, but keepalived has elected the other master{failed}",
+            direction.from.name
+        )
+    } else if step::facts_of(&now.state, &direction.to.name).is_none() {
+        format!("{} cannot be reached{failed}", direction.to.name)
+    } else {
+        format!("no node serves yet{failed}")
+    };
+    (SwitchoverStatus::Unknown, reason)
 }
 
 /// Returns whether the move is still in progress: no master responds, and mfsmaster runs either on
@@ -194,9 +203,10 @@ fn is_saving_or_loading(direction: SwitchoverDirection, now: &ClusterSnapshot) -
         .is_some_and(|f| f.ha_agent.requested_role.as_deref() != Some("master"));
     let is_promoted =
         now.report.node(&direction.to.name).is_some_and(|node| node.is_primary() == Some(true));
-    now.report.master_report().is_none()
-        && ((steps_down && runs_master(&direction.from.name))
-            || (is_promoted && runs_master(&direction.to.name)))
+
+    let is_saving = steps_down && runs_master(&direction.from.name);
+    let is_loading = is_promoted && runs_master(&direction.to.name);
+    now.report.master_report().is_none() && (is_saving || is_loading)
 }
 
 /// Measures the time since the number of missing chunks last reached a new minimum.
