@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use self::failover_test::FailoverTest;
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
-use crate::engine::run;
+use crate::engine::run::{self, HostResults};
 use crate::error::{Error, Result};
 use crate::health::preflight::CheckName;
 use crate::health::preflight::classes::STORAGE_CLASSES_CHECK;
@@ -27,7 +27,7 @@ use crate::workflow::nodes;
 use crate::workflow::operation::{Operation, operator_identity};
 use crate::workflow::outcome::finish_convergence;
 use crate::workflow::requirements::RequirementReport;
-use crate::workflow::resync_source;
+use crate::workflow::resync_source::{self, UnverifiedResyncSource};
 use crate::workflow::vip_probe::ensure_unassigned_vip_is_free;
 use crate::workflow::witnesses::wait_until_no_witness_abstains;
 
@@ -102,101 +102,123 @@ pub struct ProvisionArgs {
     pub no_failover_test: bool,
 }
 
-/// Runs `mfsctl provision`: observes the hosts, plans the changes, runs the safety checks, asks for
-/// confirmation, and applies the plan until the hosts match the inventory.
+/// Runs `mfsctl provision`: brings the hosts to the state that the inventory describes.
+///
+/// It plans before it evaluates, because its safety checks examine the plan.
 pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
-    let hosts = args
-        .limit
-        .as_deref()
-        .map(|limit| nodes::select_nodes_by_limit(&cluster, limit))
-        .transpose()?;
-    let scope = PlanScope { hosts, only: args.only.clone(), skip: args.skip.clone() };
-    let accepted = change::parse_accepted_checks(
-        &args.accept,
-        &[[STORAGE_CLASSES_CHECK, CheckName::VirtualIp].as_slice(), &BLOCKING_CHECKS].concat(),
-    )?;
-    let options =
-        RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
-    validate_overwrite_args(&cluster, &options)?;
+    let scope = parse_scope(&cluster, args)?;
+    let accepted = parse_accepted_checks(args)?;
+    let options = parse_run_options(&cluster, args)?;
+    let hosts = scope.hosts_to_observe(&cluster);
 
-    let observed = scope.hosts_to_observe(&cluster);
     // Creating the job first rejects unknown stage names before any host is contacted.
     let mut job = PlaybookJob::new("provision", &cluster, scope, options, ClusterState::new())?;
     let mut operation = Operation::new(context, &cluster)?;
     operation.summarizes_plans = true;
-    job.replan(operation.lock_and_observe("provision", args.dry_run, &observed)?)?;
 
-    let unobserved = &find_unobserved_chunkservers(&cluster, &job.state, &job.plan)
-        | &find_unobserved_witnesses(&cluster, &job.state, &job.plan);
+    let state = operation.lock_and_observe("provision", args.dry_run, &hosts)?;
+    let failover_test = plan(&mut operation, args, &mut job, state)?;
+    let evaluation = evaluate(&mut operation, args, &job, accepted)?;
+    if args.dry_run {
+        return report_dry_run(&mut operation, args, &job, evaluation);
+    }
+    let applied = act(&mut operation, args, job, evaluation, failover_test)?;
+    verify(&mut operation, applied)
+}
+
+/// The results of the safety checks. A dry run prints the plan before it reports their failures.
+struct Evaluation {
+    /// The checks that `--accept` allows to fail.
+    accepted: Vec<CheckName>,
+    requirements: RequirementReport,
+    version_check: Result<()>,
+    copy_loss_check: Result<()>,
+    resync_source_check: Result<Option<UnverifiedResyncSource>>,
+}
+
+/// The results of an applied plan, and what remains to be verified.
+struct AppliedPlan<'a> {
+    results: HostResults,
+    requirements: RequirementReport,
+    failover_test: Option<FailoverTest<'a>>,
+    /// Whether the plan changed a witness, which may then abstain.
+    may_leave_abstention: bool,
+    observed_masters: Vec<&'a Node>,
+}
+
+/// Plans `job` from `state`, and observes further hosts if the plan depends on them. Returns the
+/// failover test if one is due.
+fn plan<'a>(
+    operation: &mut Operation<'a>,
+    args: &ProvisionArgs,
+    job: &mut PlaybookJob,
+    state: ClusterState,
+) -> Result<Option<FailoverTest<'a>>> {
+    let cluster = operation.cluster;
+    job.replan(state)?;
+
+    let mut unobserved = find_unobserved_chunkservers(cluster, &job.state, &job.plan);
+    unobserved.extend(find_unobserved_witnesses(cluster, &job.state, &job.plan));
     if !unobserved.is_empty() {
         job.replan(operation.observe_hosts(&unobserved))?;
     }
 
     let is_partial_run = args.limit.is_some() || !args.only.is_empty() || !args.skip.is_empty();
-    let failover_test = FailoverTest::decide(&cluster, &job, is_partial_run, args.no_failover_test);
+    let failover_test = FailoverTest::decide(cluster, job, is_partial_run, args.no_failover_test);
     if args.dry_run || !job.plan.is_empty() {
         job.plan.notes.extend(failover_test.as_ref().map(FailoverTest::describe));
     }
+    Ok(failover_test)
+}
 
-    let state = &job.state;
-    let plan = &job.plan;
+/// Runs the safety checks of the plan, and prints the unmet requirements and the warnings.
+fn evaluate(
+    operation: &mut Operation,
+    args: &ProvisionArgs,
+    job: &PlaybookJob,
+    accepted: Vec<CheckName>,
+) -> Result<Evaluation> {
+    let PlaybookJob { state, plan, .. } = job;
+
     // Single stages repair one thing, and must not depend on the requirements of the others.
     let requirements = if args.only.is_empty() {
-        RequirementReport::collect(&mut operation, state, plan, &accepted)
+        RequirementReport::collect(operation, state, plan, &accepted)
     } else {
         RequirementReport::default()
     };
-    requirements.print(&operation);
-    ensure_masters_stay_compatible(&cluster, state, plan)?;
-    ensure_no_renamed_tenant_directory(&mut operation, state, plan)?;
+    requirements.print(operation);
 
-    let mismatch_notes = [
-        change::other_operator_warning(&cluster, state, &operator_identity()),
-        change::foreign_cluster_warning(&cluster, state),
-    ];
-    let notes = [
-        exports::old_passwords_notice(&cluster, state),
-        secret_replacement_warning(&cluster, plan),
-    ];
-    let notes = notes.into_iter().chain(mismatch_notes.into_iter().filter(|_| !plan.is_empty()));
-    notes.flatten().for_each(|note| operation.monitor.print_note(&note));
+    ensure_masters_stay_compatible(operation.cluster, state, plan)?;
+    ensure_no_renamed_tenant_directory(operation, state, plan)?;
+    print_inventory_warnings(operation, state, plan);
 
     let version_check = if args.accept_older {
         Ok(())
     } else {
-        change::ensure_no_downgrade(&operation, state, &[plan])
+        change::ensure_no_downgrade(operation, state, &[plan])
     };
-    let copy_loss_check = ensure_no_copy_loss(&mut operation, state, &[plan], &accepted);
-    let possible_loss = resync_source::check_resync_source(&mut operation, state, plan);
-    if args.dry_run {
-        let loss_check = possible_loss.map(|possible_loss| {
-            possible_loss
-                .iter()
-                .for_each(|possible_loss| operation.monitor.print_note(&possible_loss.warning))
-        });
-        change::print_preview(&operation, &[], plan, args.diff, |mut document| {
-            if !requirements.unmet.is_empty() {
-                document["requirements"] = serde_json::json!(requirements.unmet);
-            }
-            document
-        });
+    let copy_loss_check = ensure_no_copy_loss(operation, state, &[plan], &accepted);
+    let resync_source_check = resync_source::check_resync_source(operation, state, plan);
+    Ok(Evaluation { accepted, requirements, version_check, copy_loss_check, resync_source_check })
+}
 
-        let dry_run_result =
-            change::ensure_plan_would_run(&operation, plan).and(requirements.ensure_met());
-        // If a master refuses its plan, that refusal describes its network problem more precisely
-        // than a failed ARP probe would.
-        if change::ensure_no_blocking_refusal(&operation, plan).is_ok() {
-            ensure_unassigned_vip_is_free(&mut operation, state, plan, &accepted)?;
-        }
-        return dry_run_result.and(version_check).and(copy_loss_check).and(loss_check);
-    }
-
-    version_check.and(copy_loss_check)?;
-    change::ensure_no_blocking_refusal(&operation, plan)?;
+/// Refuses an unsafe plan, asks for confirmation, and applies the plan until the hosts converge.
+fn act<'a>(
+    operation: &mut Operation<'a>,
+    args: &ProvisionArgs,
+    job: PlaybookJob,
+    evaluation: Evaluation,
+    failover_test: Option<FailoverTest<'a>>,
+) -> Result<AppliedPlan<'a>> {
+    let requirements = evaluation.requirements;
+    evaluation.version_check?;
+    evaluation.copy_loss_check?;
+    change::ensure_no_blocking_refusal(operation, &job.plan)?;
     requirements.ensure_met()?;
-    ensure_unassigned_vip_is_free(&mut operation, state, plan, &accepted)?;
-    if let Some(possible_loss) = possible_loss? {
+    ensure_unassigned_vip_is_free(operation, &job.state, &job.plan, &evaluation.accepted)?;
+
+    if let Some(possible_loss) = evaluation.resync_source_check? {
         operation.confirm_by_typing(
             &possible_loss.survivor,
             args.use_metadata_of.as_deref(),
@@ -204,32 +226,7 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
             &possible_loss.warning,
         )?;
     }
-    apply_and_verify(&mut operation, args, job, &requirements, failover_test.as_ref())
-}
-
-/// Asks for confirmation, applies the job, and then runs the tests that need the finished cluster.
-fn apply_and_verify(
-    operation: &mut Operation,
-    args: &ProvisionArgs,
-    job: PlaybookJob,
-    requirements: &RequirementReport,
-    failover_test: Option<&FailoverTest>,
-) -> Result<()> {
-    change::confirm_and_begin(
-        operation,
-        &job.plan,
-        args.diff,
-        args.yes,
-        &change::format_plan_size(&job.plan),
-    )?;
-    if let Some(test) = failover_test {
-        if job.plan.is_empty() {
-            operation.monitor.print_note(&format!("note: {}", test.describe()));
-            operation.confirm(args.yes, "only the failover test is unfinished")?;
-            operation.journal_start()?;
-        }
-        test.record_decision(operation)?;
-    }
+    confirm_and_begin(operation, args, &job.plan, failover_test.as_ref())?;
 
     // The witnesses of a new cluster vote from the start.
     let may_leave_abstention = failover_test.is_none()
@@ -239,7 +236,20 @@ fn apply_and_verify(
         .nodes_with_role(NodeRole::Master)
         .filter(|master| facts_of(&job.state, &master.name).is_some())
         .collect();
-    let mut results = operation.converge(job)?;
+
+    let results = operation.converge(job)?;
+    Ok(AppliedPlan { results, requirements, failover_test, may_leave_abstention, observed_masters })
+}
+
+/// Runs the tests that need the finished cluster, then records and reports the result.
+fn verify(operation: &mut Operation, applied: AppliedPlan) -> Result<()> {
+    let AppliedPlan {
+        mut results,
+        requirements,
+        failover_test,
+        may_leave_abstention,
+        observed_masters,
+    } = applied;
 
     if may_leave_abstention
         && run::all_succeeded(&results)
@@ -255,6 +265,98 @@ fn apply_and_verify(
         test.run(operation, &mut results);
     }
     finish_convergence(operation, &results, "up to date")
+}
+
+/// Prints the plan, and returns an error if a real run would be refused or incomplete.
+fn report_dry_run(
+    operation: &mut Operation,
+    args: &ProvisionArgs,
+    job: &PlaybookJob,
+    evaluation: Evaluation,
+) -> Result<()> {
+    let PlaybookJob { state, plan, .. } = job;
+    let requirements = &evaluation.requirements;
+
+    if let Ok(Some(possible_loss)) = &evaluation.resync_source_check {
+        operation.monitor.print_note(&possible_loss.warning);
+    }
+    change::print_preview(operation, &[], plan, args.diff, |mut document| {
+        if !requirements.unmet.is_empty() {
+            document["requirements"] = serde_json::json!(requirements.unmet);
+        }
+        document
+    });
+
+    let plan_check = change::ensure_plan_would_run(operation, plan);
+    // If a master refuses its plan, that refusal describes its network problem more precisely
+    // than a failed ARP probe would.
+    if change::ensure_no_blocking_refusal(operation, plan).is_ok() {
+        ensure_unassigned_vip_is_free(operation, state, plan, &evaluation.accepted)?;
+    }
+
+    plan_check?;
+    requirements.ensure_met()?;
+    evaluation.version_check?;
+    evaluation.copy_loss_check?;
+    evaluation.resync_source_check.map(drop)
+}
+
+/// Prints the notes about old or replaced secrets, and about an outdated or foreign inventory.
+fn print_inventory_warnings(operation: &Operation, state: &ClusterState, plan: &ClusterPlan) {
+    let cluster = operation.cluster;
+    let mut notes = vec![
+        exports::old_passwords_notice(cluster, state),
+        secret_replacement_warning(cluster, plan),
+    ];
+    if !plan.is_empty() {
+        notes.push(change::other_operator_warning(cluster, state, &operator_identity()));
+        notes.push(change::foreign_cluster_warning(cluster, state));
+    }
+
+    for note in notes.iter().flatten() {
+        operation.monitor.print_note(note);
+    }
+}
+
+/// Asks for confirmation, journals the start, and records on a master whether the test is due.
+fn confirm_and_begin(
+    operation: &mut Operation,
+    args: &ProvisionArgs,
+    plan: &ClusterPlan,
+    failover_test: Option<&FailoverTest>,
+) -> Result<()> {
+    let prompt = change::format_plan_size(plan);
+    change::confirm_and_begin(operation, plan, args.diff, args.yes, &prompt)?;
+
+    let Some(test) = failover_test else { return Ok(()) };
+    if plan.is_empty() {
+        operation.monitor.print_note(&format!("note: {}", test.describe()));
+        operation.confirm(args.yes, "only the failover test is unfinished")?;
+        operation.journal_start()?;
+    }
+    test.record_decision(operation)
+}
+
+/// Returns the hosts and stages that `--limit`, `--only` and `--skip` select.
+fn parse_scope(cluster: &Cluster, args: &ProvisionArgs) -> Result<PlanScope> {
+    let limit = args.limit.as_deref();
+    let hosts = limit.map(|limit| nodes::select_nodes_by_limit(cluster, limit)).transpose()?;
+    Ok(PlanScope { hosts, only: args.only.clone(), skip: args.skip.clone() })
+}
+
+/// Returns the checks that `--accept` names.
+fn parse_accepted_checks(args: &ProvisionArgs) -> Result<Vec<CheckName>> {
+    let mut skippable = vec![STORAGE_CLASSES_CHECK, CheckName::VirtualIp];
+    skippable.extend(BLOCKING_CHECKS);
+    change::parse_accepted_checks(&args.accept, &skippable)
+}
+
+/// Returns the options for the steps, with the disks that `--overwrite` names.
+fn parse_run_options(cluster: &Cluster, args: &ProvisionArgs) -> Result<RunOptions> {
+    let overwrite = args.overwrite.iter().cloned().collect();
+    let options = RunOptions { overwrite, ..RunOptions::default() };
+    validate_overwrite_args(cluster, &options)?;
+    Ok(options)
 }
 
 /// Returns the chunkservers that `--limit` left unobserved if the plan would create new metadata,
@@ -296,28 +398,33 @@ fn find_unobserved_witnesses(
 /// Returns an input error unless each `--overwrite` value names a node and the full path of one of
 /// its disks in the inventory.
 fn validate_overwrite_args(cluster: &Cluster, options: &RunOptions) -> Result<()> {
-    // A refusal names a logical volume by its own path, so that path must be valid here too.
-    let volume = |d: &ChunkDisk| d.lvm.as_ref().map(|(vg, lv)| format!("/dev/{vg}/{lv}"));
     for item in &options.overwrite {
-        let is_known = item.split_once(':').is_some_and(|(node, disk)| {
-            // A data directory without a device is named by its path.
-            let is_on = |d: &ChunkDisk| {
-                d.device.as_deref().unwrap_or(&d.path) == disk || volume(d).as_deref() == Some(disk)
-            };
-            cluster.node(node).is_some_and(|n| {
-                n.storage.as_ref().is_some_and(|s| s.disk == disk || s.lv_path() == disk)
-                    || n.disks.iter().any(is_on)
-            })
+        let is_known = item.split_once(':').is_some_and(|(name, path)| {
+            cluster.node(name).is_some_and(|node| has_disk(node, path))
         });
-
         if !is_known {
-            return Err(Error::input(format!(
-                "--overwrite {item}: the inventory has no such disk"
-            ))
-            .hint("write NODE:DISK as in node1:/dev/sdb"));
+            let message = format!("--overwrite {item}: the inventory has no such disk");
+            return Err(Error::input(message).hint("write NODE:DISK as in node1:/dev/sdb"));
         }
     }
     Ok(())
+}
+
+/// Returns whether `path` names the metadata disk or a chunk disk of `node`.
+///
+/// A refusal names a logical volume by its own path, so that path counts too.
+fn has_disk(node: &Node, path: &str) -> bool {
+    let is_metadata_disk = node
+        .storage
+        .as_ref()
+        .is_some_and(|storage| storage.disk == path || storage.lv_path() == path);
+    let has_path = |disk: &ChunkDisk| {
+        // A data directory without a device is named by its path.
+        let device = disk.device.as_deref().unwrap_or(&disk.path);
+        let volume = disk.lvm.as_ref().map(|(vg, lv)| format!("/dev/{vg}/{lv}"));
+        device == path || volume.as_deref() == Some(path)
+    };
+    is_metadata_disk || node.disks.iter().any(has_path)
 }
 
 /// A function that returns whether two masters with these two configuration texts could not
@@ -336,48 +443,53 @@ fn ensure_masters_stay_compatible(
         ("keepalived", KEEPALIVED_CONF, installation::are_keepalived_configs_incompatible),
         ("DRBD", &resource, drbd::are_resource_files_incompatible),
     ];
+
     for host in &plan.hosts {
-        let takes_part =
-            |peer: &&Node| plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
-        let Some(peer) = cluster
-            .node(&host.node)
-            .map(|node| cluster.peer(node))
-            .filter(|peer| !takes_part(peer))
-        else {
+        let Some(node) = cluster.node(&host.node) else { continue };
+        let peer = cluster.peer(node);
+        let peer_takes_part = plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
+        if peer_takes_part {
             continue;
-        };
+        }
 
         for (service, path, are_incompatible) in pairs {
-            let written = host.files_to_write().find(|write| write.path == path);
+            let Some(write) = host.files_to_write().find(|write| write.path == path) else {
+                continue;
+            };
             let observed_config =
                 facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
 
             // If the peer's file cannot be read, assume that it equals this master's file before
             // the change.
-            let peer_config =
-                observed_config.or(written.and_then(|write| write.previous_content.as_deref()));
-            if written.zip(peer_config).is_some_and(|(own_write, peer_config)| {
-                are_incompatible(&own_write.content, peer_config)
-            }) {
-                let message = format!(
-                    "{service} on {} and {} could no longer communicate",
-                    host.node, peer.name
-                );
-                let reason = "its secret or another shared setting changes";
-                let hint = match plan.host(&peer.name) {
-                    Some(_) => format!(
-                        "{reason}, and {} cannot be reached: run this again when that master is \
-                         online or replaced; until then `mfsctl provision --skip \
-                         drbd,master-config,takeover` does the rest",
-                        peer.name
-                    ),
-                    None => format!("{reason}: provision both masters in one run, without --limit"),
-                };
-                return Err(Error::refused(message).hint(hint));
+            let peer_config = observed_config.or(write.previous_content.as_deref());
+            if peer_config.is_some_and(|config| are_incompatible(&write.content, config)) {
+                return Err(incompatible_masters_error(plan, service, node, peer));
             }
         }
     }
     Ok(())
+}
+
+/// Builds the refusal of a change that would cut `service` on `node` off from `peer`.
+fn incompatible_masters_error(
+    plan: &ClusterPlan,
+    service: &str,
+    node: &Node,
+    peer: &Node,
+) -> Error {
+    let message =
+        format!("{service} on {} and {} could no longer communicate", node.name, peer.name);
+    let reason = "its secret or another shared setting changes";
+    let hint = match plan.host(&peer.name) {
+        Some(_) => format!(
+            "{reason}, and {} cannot be reached: run this again when that master is online or \
+             replaced; until then `mfsctl provision --skip drbd,master-config,takeover` does the \
+             rest",
+            peer.name
+        ),
+        None => format!("{reason}: provision both masters in one run, without --limit"),
+    };
+    Error::refused(message).hint(hint)
 }
 
 #[cfg(test)]

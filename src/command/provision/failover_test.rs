@@ -100,10 +100,10 @@ impl<'a> FailoverTest<'a> {
             return;
         }
 
-        if let Err(error) = self
+        let outcome = self
             .run_unless_in_use(operation, results)
-            .and_then(|()| self.set_marker(operation, false))
-        {
+            .and_then(|()| self.set_marker(operation, false));
+        if let Err(error) = outcome {
             let kind = if operation.interrupt.is_requested() {
                 StopKind::Interrupted
             } else {
@@ -122,7 +122,10 @@ impl<'a> FailoverTest<'a> {
     ) -> Result<()> {
         let started_at = Instant::now();
         let playbook = playbook::load_embedded_playbook("failover")?;
-        if require_master_report(&settle_earlier_switchover(operation).report)?.info.files > 0 {
+
+        let settled = settle_earlier_switchover(operation);
+        let is_in_use = require_master_report(&settled.report)?.info.files > 0;
+        if is_in_use {
             operation.monitor.print_note(&format!(
                 "note: the failover test is skipped, because the cluster already contains files; \
                  {DRILL_ADVICE}"
@@ -135,7 +138,9 @@ impl<'a> FailoverTest<'a> {
             let snapshot = wait_until_ready(operation, &playbook)?;
             let direction = SwitchoverDirection::from_active(operation.cluster, &snapshot.state);
             let active = &direction.from.name;
-            let title = if tested.insert(active) {
+
+            let is_first_visit = tested.insert(active);
+            let title = if is_first_visit {
                 test_fence_handler(operation, direction)?;
                 "DRBD called the fence handler, and the witnesses voted".to_owned()
             } else if tested.len() < 2 || *active != self.home.name {
@@ -149,6 +154,7 @@ impl<'a> FailoverTest<'a> {
                 ));
                 return Ok(());
             };
+
             operation.monitor.print_note(&format!("{active}: failover test: {title}"));
             results.entry(active.clone()).or_default().done.push((NAME.to_owned(), title));
         }
@@ -176,13 +182,17 @@ fn wait_until_ready(operation: &mut Operation, switchover: &Playbook) -> Result<
                 .run_preflight_checks(&switchover.gates, &snapshot);
             let failed = checks.into_iter().find(|check| !check.passed);
             hints = failed.iter().map(|check| check.fix.clone()).collect();
-            failed.map_or(Ok(()), |check| Err(check.to_string()))?;
+            if let Some(check) = failed {
+                return Err(check.to_string());
+            }
+
             if snapshot.state.values().flatten().any(|facts| facts.ha_agent.holds_votes) {
                 return Err("the votes have not been released yet".to_owned());
             }
             ready = Some(snapshot);
             Ok(())
         });
+
     waited.map_err(|reason| Error::failed(reason).with_hints(hints))?;
     ready
         .filter(|_| !operation.interrupt.is_requested())
@@ -196,7 +206,8 @@ fn test_fence_handler(operation: &mut Operation, direction: SwitchoverDirection)
     // Without a quorum, the test would make the active master reboot itself.
     let votes = query_witness_votes(operation, active)?;
     let available = votes.answered.saturating_sub(votes.held_by_peer);
-    if 2 * available <= votes.total {
+    let has_quorum = 2 * available > votes.total;
+    if !has_quorum {
         let message = format!(
             "only {available} of {} witnesses would vote for {}, which is not a quorum",
             votes.total, active.name
@@ -210,17 +221,18 @@ fn test_fence_handler(operation: &mut Operation, direction: SwitchoverDirection)
 
     let earlier_calls =
         capture_output(operation, active, &fence_test::note_earlier_calls(cluster))?;
-    let fenced =
-        capture_output(operation, standby, &fence_test::disconnect(cluster)).and_then(|_| {
-            capture_output(operation, active, &fence_test::await_handler(cluster, &earlier_calls))
-                .map_err(|error| {
-                    error.hint(format!(
-                "on {}, check that /sys/module/drbd/parameters/usermode_helper names drbdadm, that \
-                 the witnesses answer `mfs-ha votes`, and that SELinux denies nothing (`mfsctl \
-                 doctor`)",
-                active.name
-            ))
-                })
-        });
-    fenced.and(capture_output(operation, standby, &fence_test::reconnect())).map(drop)
+    let hint = format!(
+        "on {}, check that /sys/module/drbd/parameters/usermode_helper names drbdadm, that the \
+         witnesses answer `mfs-ha votes`, and that SELinux denies nothing (`mfsctl doctor`)",
+        active.name
+    );
+    let disconnected = capture_output(operation, standby, &fence_test::disconnect(cluster));
+    let fenced = disconnected.and_then(|_| {
+        let await_handler = fence_test::await_handler(cluster, &earlier_calls);
+        capture_output(operation, active, &await_handler).map_err(|error| error.hint(hint))
+    });
+
+    // The standby is reconnected even if the test has failed.
+    let reconnected = capture_output(operation, standby, &fence_test::reconnect());
+    fenced.and(reconnected).map(drop)
 }
