@@ -114,15 +114,14 @@ pub fn run_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()>
     if args.force {
         return force::run_forced_failover(context, args);
     }
-    run_switchover_command(
-        context,
-        &SwitchoverArgs {
-            to: args.to.clone(),
-            accept: args.accept.clone(),
-            warm_wait: args.warm_wait,
-            change: args.change,
-        },
-    )
+
+    let switchover = SwitchoverArgs {
+        to: args.to.clone(),
+        accept: args.accept.clone(),
+        warm_wait: args.warm_wait,
+        change: args.change,
+    };
+    run_switchover_command(context, &switchover)
 }
 
 /// Runs `mfsctl switchover`.
@@ -142,17 +141,15 @@ pub fn run_switchover_command(context: &CommandContext, args: &SwitchoverArgs) -
 pub fn run_failback(context: &CommandContext, args: &FailbackArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let preferred = cluster.masters()[0].name.clone();
-    let accept = args.accept.clone();
-    run_switchover(
-        context,
-        &SwitchoverRequest {
-            command_name: "failback",
-            to: Some(preferred),
-            wait_for_resync: args.wait,
-            accept,
-            warm_wait: args.warm_wait,
-            change: args.change,
-            ..SwitchoverRequest::default()
-        },
-    )
+
+    let request = SwitchoverRequest {
+        command_name: "failback",
+        to: Some(preferred),
+        wait_for_resync: args.wait,
+        accept: args.accept.clone(),
+        warm_wait: args.warm_wait,
+        change: args.change,
+        ..SwitchoverRequest::default()
+    };
+    run_switchover(context, &request)
 }

@@ -4,7 +4,7 @@
 mod records;
 mod watch;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -89,50 +89,21 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     let report = collect_status_report(context, &cluster);
     let node = node.and_then(|node| report.node(&node.name));
     let findings = health::evaluate_health(&report);
+
     let unreachable_error = all_nodes_unreachable_error(&report);
     let is_unreachable = unreachable_error.is_some();
     let unhealthy =
         unreachable_error.unwrap_or_else(|| unhealthy_cluster_error(&report, &findings));
-    let text = match context.global.format {
-        // If no node is reachable, the tables would contain only question marks.
-        OutputFormat::Table if is_unreachable && args.to.is_none() && !args.exit_zero => {
-            return Err(unhealthy);
-        }
-        OutputFormat::Json => {
-            format!(
-                "{:#}",
-                node.map_or_else(
-                    || status_json(&report, &findings),
-                    |node| node_status_json(node, &findings)
-                )
-            )
-        }
-        OutputFormat::Prometheus => metrics::render_metrics(&report, &findings),
-        OutputFormat::Table => {
-            let width = table::terminal_width().unwrap_or(80);
-            let color = context.color && args.to.is_none();
-            match node {
-                Some(node) => render_node_status(&report, node, &findings, color, width),
-                None => render_status(
-                    &report,
-                    &findings,
-                    color,
-                    Some(width),
-                    context.global.verbose > 0,
-                ),
-            }
-        }
-    };
 
+    // If no node is reachable, the tables would contain only question marks.
+    let prints_tables = context.global.format == OutputFormat::Table && args.to.is_none();
+    if is_unreachable && prints_tables && !args.exit_zero {
+        return Err(unhealthy);
+    }
+
+    let text = render_output(context, args, &report, node, &findings);
     match &args.to {
-        // The file is world-readable, because metrics collectors run as other users.
-        Some(path) => {
-            write_file_atomically(path, &format!("{}\n", text.trim_end_matches('\n')), 0o644)
-                .map_err(|e| {
-                    Error::failed(format!("{}: {e}", path.display()))
-                        .hint("its directory must exist and be writable")
-                })?
-        }
+        Some(path) => write_output_file(path, &text)?,
         None => report::print_data(&text),
     }
 
@@ -140,6 +111,45 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         return Ok(());
     }
     Err(unhealthy)
+}
+
+/// Renders the status of `node`, or else of the whole cluster, in the requested format.
+fn render_output(
+    context: &CommandContext,
+    args: &StatusArgs,
+    report: &ClusterReport,
+    node: Option<&NodeView>,
+    findings: &[Finding],
+) -> String {
+    match context.global.format {
+        OutputFormat::Json => {
+            let document = match node {
+                Some(node) => node_status_json(node, findings),
+                None => status_json(report, findings),
+            };
+            format!("{document:#}")
+        }
+        OutputFormat::Prometheus => metrics::render_metrics(report, findings),
+        OutputFormat::Table => {
+            let width = table::terminal_width().unwrap_or(80);
+            let color = context.color && args.to.is_none();
+            let is_verbose = context.global.verbose > 0;
+            match node {
+                Some(node) => render_node_status(report, node, findings, color, width),
+                None => render_status(report, findings, color, Some(width), is_verbose),
+            }
+        }
+    }
+}
+
+/// Replaces the file that `--to` names.
+fn write_output_file(path: &Path, text: &str) -> Result<()> {
+    let content = format!("{}\n", text.trim_end_matches('\n'));
+    // The file is world-readable, because metrics collectors run as other users.
+    write_file_atomically(path, &content, 0o644).map_err(|e| {
+        Error::failed(format!("{}: {e}", path.display()))
+            .hint("its directory must exist and be writable")
+    })
 }
 
 /// Builds the error that ends the output for an unhealthy cluster: a one-line summary, with the
@@ -160,8 +170,9 @@ fn unhealthy_cluster_error(report: &ClusterReport, findings: &[Finding]) -> Erro
     let worst = findings
         .iter()
         .filter(|finding| finding.severity > Severity::Notice && !finding.fix.is_empty())
-        .rev();
-    match worst.max_by_key(|finding| finding.severity) {
+        .rev()
+        .max_by_key(|finding| finding.severity);
+    match worst {
         Some(finding) => error.hint(format!("first, {}: {}", finding.subject, finding.fix)),
         None => error,
     }
@@ -173,12 +184,11 @@ fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
     if report.nodes.iter().any(|node| node.reachable) {
         return None;
     }
+
     let mut reasons: IndexMap<&str, Vec<&str>> = IndexMap::new();
     for node in &report.nodes {
-        reasons
-            .entry(node.unreachable_reason.as_deref().unwrap_or("no reason known"))
-            .or_default()
-            .push(&node.name);
+        let reason = node.unreachable_reason.as_deref().unwrap_or("no reason known");
+        reasons.entry(reason).or_default().push(&node.name);
     }
 
     let lines: Vec<String> =
@@ -198,11 +208,13 @@ fn run_status_check(context: &CommandContext) -> Result<()> {
     } else {
         Err(Error::input("--check has its own output: remove --format or --json"))
     };
+
     let (verdict, line) = match report {
         Ok(report) => check::render_plugin_output(&report, &health::evaluate_health(&report)),
         Err(error) => check::render_unknown_plugin_output(&error.message()),
     };
     report::print_data(&line);
+
     match verdict {
         check::PluginStatus::Ok => Ok(()),
         other => Err(Error::new(ErrorKind::ExitStatus(other.exit_code()), "")),

@@ -7,8 +7,9 @@ use serde_json::json;
 
 use super::FailoverArgs;
 use crate::context::CommandContext;
-use crate::engine::run::all_succeeded;
+use crate::engine::run::{HostStop, all_succeeded};
 use crate::error::{Error, ErrorKind, Result};
+use crate::fact::HostFacts;
 use crate::fact::drbd_status::DrbdResourceRole;
 use crate::fact::journal::RunResult;
 use crate::health::forced_failover::{self, ForcedFailoverAssessment};
@@ -31,6 +32,8 @@ use crate::workflow::switchover::verify::{SwitchoverStatus, check_target_serves}
 /// Maximum time until the promoted master is observed to be active, after it has reported that it
 /// serves.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time between two observations of the promoted master.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs `mfsctl failover --force`: chooses the master to promote, prints what is known and what may
 /// be lost, obtains the operator's consent, and promotes that master without its peer.
@@ -39,6 +42,7 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     let requested = target_from_flags(&cluster, args)?;
     let (mut operation, snapshot) =
         start_operation_with_snapshot(context, &cluster, "failover --force", args.change.dry_run)?;
+
     let node = choose_target_master(&cluster, args, requested, &snapshot.state)?;
     let peer = cluster.peer(node);
     let direction = SwitchoverDirection { cluster: &cluster, from: peer, to: node };
@@ -46,29 +50,12 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     check_peer_is_not_primary(&cluster, peer, &snapshot)?;
 
     let facts = step::facts_of(&snapshot.state, &node.name);
-    let drbd = facts.and_then(|f| f.drbd.resource(&cluster));
-    if step::is_primary(&cluster, &snapshot.state, &node.name)
-        && facts.is_some_and(|f| f.network.has_address(cluster.vip.address))
-    {
+    let has_vip = facts.is_some_and(|facts| facts.network.has_address(cluster.vip.address));
+    if step::is_primary(&cluster, &snapshot.state, &node.name) && has_vip {
         return report_already_primary(direction, &snapshot);
     }
 
-    let votes = query_witness_votes(&mut operation, node)?;
-    let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
-    let mut assessment = forced_failover::assess_forced_failover(
-        &node.name,
-        &peer.name,
-        drbd,
-        has_older_data,
-        &votes,
-    )
-    .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
-
-    let hold = facts.and_then(|f| f.ha_agent.hold.as_ref());
-    assessment.known.extend(hold.map(|hold| {
-        format!("{} is {}; the forced failover ends the pause", node.name, hold.describe())
-    }));
-
+    let assessment = query_votes_and_assess(&mut operation, direction, facts)?;
     let plan = plan_forced_failover(&cluster, node, &assessment);
     print_assessment_and_plan(&operation, args, node, peer, &assessment, &plan);
     if args.change.dry_run {
@@ -81,6 +68,35 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     apply_forced_failover(&mut operation, direction, &plan)
 }
 
+/// Queries the witnesses, and assesses the risks of promoting the target, which has these `facts`.
+/// Refuses if it cannot take over.
+fn query_votes_and_assess(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    facts: Option<&HostFacts>,
+) -> Result<ForcedFailoverAssessment> {
+    let SwitchoverDirection { cluster, from: peer, to: node } = direction;
+    let votes = query_witness_votes(operation, node)?;
+
+    let drbd = facts.and_then(|f| f.drbd.resource(cluster));
+    let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
+    let mut assessment = forced_failover::assess_forced_failover(
+        &node.name,
+        &peer.name,
+        drbd,
+        has_older_data,
+        &votes,
+    )
+    .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
+
+    if let Some(hold) = facts.and_then(|f| f.ha_agent.hold.as_ref()) {
+        let note =
+            format!("{} is {}; the forced failover ends the pause", node.name, hold.describe());
+        assessment.known.push(note);
+    }
+    Ok(assessment)
+}
+
 /// Handles a target that is already Primary and has the virtual IP, so that there is nothing to
 /// take over. Succeeds if it serves, and refuses otherwise.
 fn report_already_primary(
@@ -89,10 +105,11 @@ fn report_already_primary(
 ) -> Result<()> {
     let node = direction.to;
     let checks = check_target_serves(direction, snapshot);
-    if checks.iter().all(|a| a.passed) {
+    if checks.iter().all(|check| check.passed) {
         report::print_message(&format!("nothing to do: {} is active", node.name));
         return Ok(());
     }
+
     let message =
         format!("{} is already Primary and has the virtual IP, but does not serve", node.name);
     Err(Error::new(ErrorKind::Refused, message)
@@ -112,7 +129,10 @@ fn target_from_flags<'a>(cluster: &'a Cluster, args: &FailoverArgs) -> Result<Op
     };
     let to = resolve("--to", &args.to)?;
     let dead = resolve("--dead", &args.dead)?;
-    if let (Some(to), true) = (to, args.to == args.dead) {
+
+    if let Some(to) = to
+        && args.to == args.dead
+    {
         let message = format!("--to {0} --dead {0}: a node that is dead cannot take over", to.name);
         return Err(Error::input(message).hint(masters_hint(cluster)));
     }
@@ -157,24 +177,22 @@ fn choose_target_master<'a>(
         [] => Err(Error::new(ErrorKind::Refused, "no master can be reached")
             .nothing_changed()
             .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")),
-        _ => choose_among_synced_secondaries(cluster, state).ok_or_else(|| {
-            let has_primary =
-                reachable.iter().any(|node| step::is_primary(cluster, state, &node.name));
-            let hint = match has_primary {
-                true => {
-                    "`mfsctl switchover` does a planned switchover; to force one of them to take \
-                     over, name it with --to NODE"
-                }
-                false => {
-                    "neither master is serving, and they are not in sync: `mfsctl split-brain \
-                     show` compares their data; then name one with --to NODE"
-                }
-            };
-            Error::new(ErrorKind::Refused, "both masters can be reached")
-                .nothing_changed()
-                .hint(hint)
-        }),
+        _ => choose_among_synced_secondaries(cluster, state)
+            .ok_or_else(|| ambiguous_target_error(cluster, state, &reachable)),
     }
+}
+
+/// Builds the refusal for two reachable masters, neither of which is the obvious target.
+fn ambiguous_target_error(cluster: &Cluster, state: &ClusterState, reachable: &[&Node]) -> Error {
+    let has_primary = reachable.iter().any(|node| step::is_primary(cluster, state, &node.name));
+    let hint = if has_primary {
+        "`mfsctl switchover` does a planned switchover; to force one of them to take over, name it \
+         with --to NODE"
+    } else {
+        "neither master is serving, and they are not in sync: `mfsctl split-brain show` compares \
+         their data; then name one with --to NODE"
+    };
+    Error::new(ErrorKind::Refused, "both masters can be reached").nothing_changed().hint(hint)
 }
 
 /// Chooses a master if both are Secondary and in sync, so that either may serve: a healthy one if
@@ -188,9 +206,8 @@ fn choose_among_synced_secondaries<'a>(
         let drbd = facts(node).and_then(|facts| facts.drbd.resource(cluster));
         drbd.is_some_and(|drbd| {
             drbd.is_in_sync()
-                && [&drbd.role, &drbd.peer_role]
-                    .iter()
-                    .all(|role| **role == DrbdResourceRole::Secondary)
+                && drbd.role == DrbdResourceRole::Secondary
+                && drbd.peer_role == DrbdResourceRole::Secondary
         })
     };
 
@@ -217,10 +234,9 @@ fn check_peer_is_not_primary(
     if !step::is_primary(cluster, &snapshot.state, &peer.name) {
         return Ok(());
     }
-    Err(Error::new(
-        ErrorKind::Refused,
-        format!("{} can be reached and is Primary: it is not dead", peer.name),
-    )
+
+    let message = format!("{} can be reached and is Primary: it is not dead", peer.name);
+    Err(Error::new(ErrorKind::Refused, message)
     .nothing_changed()
     .hint("`mfsctl switchover` does a planned switchover")
     .hint(format!(
@@ -290,6 +306,7 @@ fn print_assessment_and_plan(
     assessment.unknown.iter().for_each(|line| text.push_str(&format!("  unknown:    {line}\n")));
     text.push_str(&format!("  may be lost: {}\n", assessment.loss));
     text.push_str(&operation.render_plan(plan, false));
+
     if args.change.dry_run {
         report::print_data(&text)
     } else {
@@ -310,10 +327,8 @@ fn confirm_forced_failover(
     assessment: &ForcedFailoverAssessment,
 ) -> Result<()> {
     if assessment.older_data && !args.use_outdated_data {
-        return Err(Error::new(
-            ErrorKind::Refused,
-            format!("{}'s data is not up to date", node.name),
-        )
+        let message = format!("{}'s data is not up to date", node.name);
+        return Err(Error::new(ErrorKind::Refused, message)
         .nothing_changed()
         .hint(format!("what would be lost: {}", assessment.loss))
         .hint(
@@ -322,11 +337,11 @@ fn confirm_forced_failover(
         ));
     }
 
-    if assessment.force_level == ForceLevel::Claim && !assessment.older_data {
-        return operation.confirm(
-            args.change.yes,
-            &format!("{} takes over from {}. Lost: {}", node.name, peer.name, assessment.loss),
-        );
+    let witnesses_can_fence_peer = assessment.force_level == ForceLevel::Claim;
+    if witnesses_can_fence_peer && !assessment.older_data {
+        let prompt =
+            format!("{} takes over from {}. Lost: {}", node.name, peer.name, assessment.loss);
+        return operation.confirm(args.change.yes, &prompt);
     }
 
     let message = format!(
@@ -343,7 +358,7 @@ fn apply_forced_failover(
     direction: SwitchoverDirection,
     plan: &ClusterPlan,
 ) -> Result<()> {
-    let SwitchoverDirection { cluster, from: peer, to: node } = direction;
+    let SwitchoverDirection { from: peer, to: node, .. } = direction;
     let results = operation.run_plan(plan);
     let failure = results.values().find_map(|r| r.stopped.clone());
     let mut undone = false;
@@ -360,70 +375,15 @@ fn apply_forced_failover(
         slot.abandon("unreachable at the start, and not retried");
     }
 
-    let started_at = Instant::now();
-    let (outcome, checks) = loop {
-        let snapshot = take_snapshot(operation);
-        let checks = check_target_serves(direction, &snapshot);
-        let facts = step::facts_of(&snapshot.state, &node.name);
-        let primary = facts.map(|_| step::is_primary(cluster, &snapshot.state, &node.name));
-        let outcome = classify_outcome(
-            primary,
-            facts.is_some_and(|f| f.ha_agent.holds_votes),
-            &checks,
-            undone,
-        );
-
-        // A node that is Primary continues by itself, even if an action appeared to fail.
-        if matches!(outcome, SwitchoverStatus::Done | SwitchoverStatus::RolledBack)
-            || started_at.elapsed() > VERIFY_TIMEOUT
-        {
-            break (outcome, checks);
-        }
-        std::thread::sleep(Duration::from_secs(1));
-    };
-
-    let reason = failure
-        .map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason))
-        .unwrap_or_default();
-    let failed = report::preflight::format_failed_checks(&checks);
-    let log_hint = format!(
-        "see `mfsctl logs {} --unit ha`; fix the reported problem, then run the same command again",
-        node.name
+    let (outcome, checks) = await_outcome(operation, direction, undone);
+    let verdict = forced_failover_verdict(
+        operation,
+        direction,
+        outcome,
+        failure,
+        &checks,
+        is_peer_unreachable,
     );
-    let error = |kind, message: String| Error::new(kind, operation.masker.mask(&message));
-    let verdict = match outcome {
-        SwitchoverStatus::Done => {
-            let later = if is_peer_unreachable {
-                format!("; when {} comes back, it becomes the standby automatically", peer.name)
-            } else {
-                String::new()
-            };
-            Ok(vec![format!("done: {} serves{later}", node.name)])
-        }
-        SwitchoverStatus::RolledBack => Err(error(
-            ErrorKind::RolledBack,
-            format!("{} has not taken over and is not Primary{reason}", node.name),
-        )
-        .hint(log_hint)),
-        SwitchoverStatus::Incomplete => Err(error(
-            ErrorKind::Incomplete,
-            format!("{} does not serve{reason}{failed}", node.name),
-        )
-        .hint(log_hint)
-        .hint(format!(
-            "{} may still take over automatically: until it serves, leave {} as it is",
-            node.name, peer.name
-        ))),
-        SwitchoverStatus::Unknown => Err(error(
-            ErrorKind::Unknown,
-            format!("the result is not known: {} cannot be reached{reason}", node.name),
-        )
-        .hint(format!(
-            "{} continues on its own; check with `mfsctl status`, or run the same command again to \
-             resume",
-            node.name
-        ))),
-    };
 
     let result = RunResult::from(outcome);
     finish_run(operation, &RunRecord::new(result, &results), |operation| {
@@ -439,6 +399,87 @@ fn apply_forced_failover(
     })
 }
 
+/// Observes the target until the outcome is clear or [`VERIFY_TIMEOUT`] has passed. Returns the
+/// outcome and the last results of the checks.
+fn await_outcome(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    was_undone: bool,
+) -> (SwitchoverStatus, Vec<CheckResult>) {
+    let SwitchoverDirection { cluster, to: node, .. } = direction;
+    let started_at = Instant::now();
+
+    loop {
+        let snapshot = take_snapshot(operation);
+        let checks = check_target_serves(direction, &snapshot);
+        let facts = step::facts_of(&snapshot.state, &node.name);
+        let is_primary = facts.map(|_| step::is_primary(cluster, &snapshot.state, &node.name));
+        let holds_votes = facts.is_some_and(|facts| facts.ha_agent.holds_votes);
+        let outcome = classify_outcome(is_primary, holds_votes, &checks, was_undone);
+
+        // A node that is Primary continues by itself, even if an action appeared to fail.
+        let is_final = matches!(outcome, SwitchoverStatus::Done | SwitchoverStatus::RolledBack);
+        if is_final || started_at.elapsed() > VERIFY_TIMEOUT {
+            return (outcome, checks);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Returns the closing line of a forced failover, or the error that describes the target's state.
+fn forced_failover_verdict(
+    operation: &Operation,
+    direction: SwitchoverDirection,
+    outcome: SwitchoverStatus,
+    failure: Option<HostStop>,
+    checks: &[CheckResult],
+    is_peer_unreachable: bool,
+) -> Result<Vec<String>> {
+    let SwitchoverDirection { from: peer, to: node, .. } = direction;
+    let reason = failure
+        .map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason))
+        .unwrap_or_default();
+    let failed = report::preflight::format_failed_checks(checks);
+    let log_hint = format!(
+        "see `mfsctl logs {} --unit ha`; fix the reported problem, then run the same command again",
+        node.name
+    );
+    let error = |kind, message: String| Error::new(kind, operation.masker.mask(&message));
+
+    match outcome {
+        SwitchoverStatus::Done => {
+            let later = if is_peer_unreachable {
+                format!("; when {} comes back, it becomes the standby automatically", peer.name)
+            } else {
+                String::new()
+            };
+            Ok(vec![format!("done: {} serves{later}", node.name)])
+        }
+        SwitchoverStatus::RolledBack => {
+            let message = format!("{} has not taken over and is not Primary{reason}", node.name);
+            Err(error(ErrorKind::RolledBack, message).hint(log_hint))
+        }
+        SwitchoverStatus::Incomplete => {
+            let message = format!("{} does not serve{reason}{failed}", node.name);
+            let peer_hint = format!(
+                "{} may still take over automatically: until it serves, leave {} as it is",
+                node.name, peer.name
+            );
+            Err(error(ErrorKind::Incomplete, message).hint(log_hint).hint(peer_hint))
+        }
+        SwitchoverStatus::Unknown => {
+            let message =
+                format!("the result is not known: {} cannot be reached{reason}", node.name);
+            let hint = format!(
+                "{} continues on its own; check with `mfsctl status`, or run the same command \
+                 again to resume",
+                node.name
+            );
+            Err(error(ErrorKind::Unknown, message).hint(hint))
+        }
+    }
+}
+
 /// Classifies a forced failover by the current state of the target. `is_primary` is `None` if the
 /// target is unreachable.
 ///
@@ -452,7 +493,7 @@ fn classify_outcome(
     was_undone: bool,
 ) -> SwitchoverStatus {
     match is_primary {
-        _ if checks.iter().all(|a| a.passed) => SwitchoverStatus::Done,
+        _ if checks.iter().all(|check| check.passed) => SwitchoverStatus::Done,
         None => SwitchoverStatus::Unknown,
         Some(false) if was_undone && !holds_votes => SwitchoverStatus::RolledBack,
         Some(_) => SwitchoverStatus::Incomplete,
@@ -463,7 +504,6 @@ fn classify_outcome(
 mod tests {
     use super::*;
     use crate::cli::ChangeOptions;
-    use crate::fact::HostFacts;
 
     #[test]
     fn only_a_wrong_node_name_is_an_input_error() {

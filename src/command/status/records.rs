@@ -22,6 +22,7 @@ pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
         OperationRecords { jobs: report.job_statuses(), ..OperationRecords::default() };
     let mut switchovers: Vec<LastSwitchover> = Vec::new();
     let mut drills: Vec<LastDrill> = Vec::new();
+
     match state_dir() {
         Ok(state) => {
             records.backup = archive::read_last_backup(&state, &report.cluster);
@@ -31,18 +32,18 @@ pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
         Err(reason) => records.backup_location = reason,
     }
 
-    let has_both = |runs: &[RecordedRun]| {
+    let has_switchover_and_drill = |runs: &[RecordedRun]| {
         run_ends_newest_first(runs, &report.cluster).any(|end| end.timings.is_some())
             && run_ends_newest_first(runs, &report.cluster).any(|end| end.drill.is_some())
     };
-    match history::history_path()
-        .map(|journal| history::read_recent_runs(&journal, MAX_HISTORY_SCAN_BYTES, has_both))
-    {
+    let local_runs = history::history_path().map(|journal| {
+        history::read_recent_runs(&journal, MAX_HISTORY_SCAN_BYTES, has_switchover_and_drill)
+    });
+    match local_runs {
         Ok(Ok(runs)) => {
-            switchovers
-                .extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::switchover));
-            drills
-                .extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::last_drill));
+            let run_ends = || run_ends_newest_first(&runs, &report.cluster);
+            switchovers.extend(run_ends().find_map(RunEnd::switchover));
+            drills.extend(run_ends().find_map(RunEnd::last_drill));
             records.switchover_sources.push("this machine".to_owned());
         }
         Ok(Err(error)) => records.switchover_sources.push(format!("this machine ({error})")),

@@ -90,14 +90,13 @@ fn run_dashboard_loop(
     let mut drawn_second = 0;
     let size = terminal.size()?;
     watch::update_dashboard(model, watch::DashboardMessage::Resized(size.width, size.height));
+
     while !stop.load(Ordering::Relaxed) {
-        if records_loaded_at.is_none_or(|at| at.elapsed() > RECORDS_REFRESH_INTERVAL) {
-            watch::update_dashboard(
-                model,
-                watch::DashboardMessage::Records(Box::new(records::load_recent_records(
-                    &model.displayed,
-                ))),
-            );
+        let are_records_stale =
+            records_loaded_at.is_none_or(|at| at.elapsed() > RECORDS_REFRESH_INTERVAL);
+        if are_records_stale {
+            let records = records::load_recent_records(&model.displayed);
+            watch::update_dashboard(model, watch::DashboardMessage::Records(Box::new(records)));
             records_loaded_at = Some(Instant::now());
         }
 
@@ -108,8 +107,9 @@ fn run_dashboard_loop(
 
         watch::update_dashboard(model, watch::DashboardMessage::Clock(unix_time_now()));
         // Redraw every second, because the clock and the displayed ages advance.
-        if needs_redraw || model.now as i64 != drawn_second {
-            drawn_second = model.now as i64;
+        let second = model.now as i64;
+        if needs_redraw || second != drawn_second {
+            drawn_second = second;
             terminal.draw(|frame| watch::draw_dashboard(frame, model, color))?;
             needs_redraw = false;
         }
@@ -121,7 +121,9 @@ fn run_dashboard_loop(
             Event::Resize(columns, rows) => Some(watch::DashboardMessage::Resized(columns, rows)),
             _ => None,
         };
-        match message.map(|m| watch::update_dashboard(model, m)) {
+
+        let effect = message.map(|message| watch::update_dashboard(model, message));
+        match effect {
             Some(watch::DashboardEffect::Quit) => return Ok(()),
             Some(watch::DashboardEffect::Refresh) => pollers.refresh(),
             Some(watch::DashboardEffect::Pause(paused)) => pollers.set_paused(paused),

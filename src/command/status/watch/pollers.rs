@@ -26,6 +26,8 @@ use crate::workflow::screen::POLL_THREAD_PREFIX;
 const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between keep-alives on the connection of an idle thread.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time beyond two polling intervals for which a query of mfsmaster still counts as recent.
+const RESPONSE_GRACE: Duration = Duration::from_secs(3);
 
 /// The shared state that controls the polling threads.
 #[derive(Default)]
@@ -92,16 +94,12 @@ impl PollerPool {
                 )
             };
 
-            if let Err(error) =
-                thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}")).spawn(work)
-            {
+            let builder = thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}"));
+            if let Err(error) = builder.spawn(work) {
                 let view = Err(format!("no thread to ask it: {error}"));
-                let _ = sender.send(DashboardMessage::PollFinished(Box::new(NodePollResult {
-                    node: name,
-                    at: unix_time_now(),
-                    view,
-                    master_reply: None,
-                })));
+                let failure =
+                    NodePollResult { node: name, at: unix_time_now(), view, master_reply: None };
+                let _ = sender.send(DashboardMessage::PollFinished(Box::new(failure)));
             }
         }
         pool
@@ -178,15 +176,20 @@ fn wait_for_next_poll(
         if control.shutting_down {
             return false;
         }
+
         let remaining = until.saturating_duration_since(Instant::now());
-        if control.refresh_count != refresh_count || (remaining.is_zero() && !control.paused) {
+        let is_refresh_requested = control.refresh_count != refresh_count;
+        let is_poll_due = remaining.is_zero() && !control.paused;
+        if is_refresh_requested || is_poll_due {
             return true;
         }
+
         let pause =
             if control.paused { KEEP_ALIVE_INTERVAL } else { remaining.min(KEEP_ALIVE_INTERVAL) };
         control =
             pool.changed.wait_timeout(control, pause).unwrap_or_else(PoisonError::into_inner).0;
         drop(control);
+
         // A dead connection is detected by the next poll.
         let _ = slot.transport().map(|transport| transport.keep_alive());
         control = pool.lock_control();
@@ -211,6 +214,7 @@ fn poll_node_once(
     if facts.is_err() {
         return (Err(view.unreachable_reason.unwrap_or_default()), None);
     }
+
     if node.has_role(NodeRole::Master) {
         if matches!(master_reply, Some(Ok(_))) {
             pool.lock_control().master_responded_at = Some(Instant::now());
@@ -224,13 +228,16 @@ fn poll_node_once(
 /// Makes `node` the one that queries the virtual IP, if no master node had a recent response and no
 /// other node has that task. Returns whether `node` has the task.
 fn try_become_fallback_poller(pool: &PollerPool, node: &Node) -> bool {
-    let max_age = pool.interval * 2 + Duration::from_secs(3);
+    let max_age = pool.interval * 2 + RESPONSE_GRACE;
     let mut control = pool.lock_control();
+
     // At startup, the master nodes get time to respond first.
-    if control.master_responded_at.get_or_insert_with(Instant::now).elapsed() < max_age {
+    let responded_at = control.master_responded_at.get_or_insert_with(Instant::now);
+    if responded_at.elapsed() < max_age {
         control.fallback_poller = None;
         return false;
     }
+
     match &control.fallback_poller {
         Some((name, at)) if *name != node.name && at.elapsed() < max_age => false,
         _ => {
