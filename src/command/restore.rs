@@ -2,7 +2,10 @@
 //! point is [`run_restore_meta`].
 
 mod apply;
+mod confirm;
+mod execute;
 mod node_backups;
+mod outcome;
 mod rehearse;
 mod repair;
 mod sources;
@@ -109,10 +112,12 @@ pub fn run_restore_meta(context: &CommandContext, args: &RestoreMetaArgs) -> Res
     if !args.list && !args.rehearse {
         return apply::repair_and_restore(&mut operation, args, &backups);
     }
+
     let snapshot = observe_without_lock(&mut operation, &backups)?;
     if args.rehearse {
         return rehearse::rehearse_restore(&mut operation, args, &snapshot);
     }
+
     let assessment = snapshot.assess_sources(None)?;
     require_restore_choice(&operation, &snapshot, &assessment)?;
     print_restore_sources(&operation, &snapshot, &assessment);
@@ -164,8 +169,10 @@ fn require_restore_choice(
     if let Some(choice) = &assessment.choice {
         return Ok(choice.clone());
     }
+
     print_restore_sources(operation, snapshot, assessment);
-    if assessment.id.is_none() && assessment.sources.iter().any(|source| source.reach.is_some()) {
+    let has_usable_source = assessment.sources.iter().any(|source| source.reach.is_some());
+    if assessment.id.is_none() && has_usable_source {
         return Err(Error::new(ErrorKind::Failed, assessment.id_origin.clone())
             .nothing_changed()
             .hint(

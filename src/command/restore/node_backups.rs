@@ -36,6 +36,7 @@ pub fn find_node_backups(operation: &mut Operation, from: Option<&str>) -> Vec<R
     let listings =
         operation.fleet.query_hosts(&directories.keys().cloned().collect(), |node, transport| {
             program::ensure_node_program(transport).map_err(|error| error.to_string())?;
+
             let named_path =
                 named.filter(|(name, _)| *name == node.name).map_or("-", |(_, path)| path);
             let request = CommandRequest::new(metadata_command(&[

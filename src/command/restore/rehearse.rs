@@ -41,9 +41,10 @@ pub fn rehearse_restore(
     snapshot: &RestoreSnapshot,
 ) -> Result<()> {
     let assessment = snapshot.assess_sources(args.from.as_deref())?;
-    let choice =
-        apply_before_change(args, require_restore_choice(operation, snapshot, &assessment)?)?;
+    let choice = require_restore_choice(operation, snapshot, &assessment)?;
+    let choice = apply_before_change(args, choice)?;
     let node = select_rehearsal_node(operation, args, snapshot, &choice)?;
+
     let summary = format!(
         "test restore on {node}: {}",
         report::restore::describe_restore_choice(&assessment, &choice)
@@ -66,34 +67,31 @@ pub fn rehearse_restore(
         history::new_run_id(&jiff::Zoned::now()).replace([':', '.', '_'], "-"),
         std::process::id()
     );
-    let result = copy_and_build_metadata(
-        operation,
-        snapshot,
-        &choice,
-        args.before_change.is_some(),
-        &run_id,
-        &node,
-    );
-
+    let stops_at_version = args.before_change.is_some();
+    let result =
+        copy_and_build_metadata(operation, snapshot, &choice, stops_at_version, &run_id, &node);
     remove_rehearsal_files(operation, snapshot, &choice, &run_id, &node);
-    let rehearsal = result.map_err(|reason| {
-        let error = Error::failed(format!(
-            "the test restore failed; the cluster was not changed\n{reason}"
-        ));
-        assessment.sources.iter().filter(|j| j.reach.is_some() && j.index != choice.base).fold(
-            error,
-            |error, other| {
-                error.hint(format!(
-                    "--from {} reaches version {}",
-                    other.name,
-                    other.reach.as_ref().map_or(0, |r| r.next_version)
-                ))
-            },
-        )
-    })?;
+
+    let rehearsal =
+        result.map_err(|reason| failed_rehearsal_error(&assessment, &choice, &reason))?;
     record_rehearsal(operation, &node, &assessment, &choice, &rehearsal);
     print_rehearsal_result(operation, &node, &assessment, &choice, &rehearsal);
     Ok(())
+}
+
+/// Builds the error for a failed rehearsal, with a hint for each other usable source.
+fn failed_rehearsal_error(
+    assessment: &RestoreAssessment,
+    choice: &RestoreChoice,
+    reason: &str,
+) -> Error {
+    let others = assessment.sources.iter().filter(|source| source.index != choice.base);
+    let hints = others.filter_map(|source| {
+        let version = source.reach.as_ref()?.next_version;
+        Some(format!("--from {} reaches version {version}", source.name))
+    });
+    Error::failed(format!("the test restore failed; the cluster was not changed\n{reason}"))
+        .with_hints(hints)
 }
 
 /// Returns the node for the rehearsal: the one of `--on`, or else a node with mfsmaster installed,
@@ -111,27 +109,21 @@ fn select_rehearsal_node(
     let serves = |n: &Node| {
         step::facts_of(&snapshot.state, &n.name).is_some_and(|f| f.moosefs.is_running("mfsmaster"))
     };
-    let bytes = metadata_file_size(snapshot, choice);
-    let needed_memory = backup::estimate_master_memory(
-        bytes,
-        backup::memory_per_metadata_byte(&snapshot.state, snapshot.report.master_report()),
-    );
+
     let chosen = match &args.on {
         Some(name) => {
             let node = nodes::require_node(cluster, name)?;
             if let Some((_, reason)) = snapshot.unreachable.iter().find(|(n, _)| n == name) {
                 return Err(Error::new(ErrorKind::Refused, format!("--on {name}: {reason}")));
             }
-            Some(node).filter(has_mfsmaster).ok_or_else(|| {
-                Error::new(
-                    ErrorKind::Refused,
-                    format!(
-                        "--on {name}: mfsmaster is not installed on that node, but is needed to \
-                         read metadata"
-                    ),
-                )
-                .hint("choose a master")
-            })?
+            if !has_mfsmaster(&node) {
+                let message = format!(
+                    "--on {name}: mfsmaster is not installed on that node, but is needed to read \
+                     metadata"
+                );
+                return Err(Error::new(ErrorKind::Refused, message).hint("choose a master"));
+            }
+            node
         }
         None => {
             let mut nodes: Vec<&Node> = cluster.nodes.iter().filter(has_mfsmaster).collect();
@@ -149,6 +141,22 @@ fn select_rehearsal_node(
         }
     };
 
+    ensure_enough_memory(snapshot, choice, chosen)?;
+    Ok(chosen.name.clone())
+}
+
+/// Refuses if the `chosen` node may have too little free memory to load the metadata.
+fn ensure_enough_memory(
+    snapshot: &RestoreSnapshot,
+    choice: &RestoreChoice,
+    chosen: &Node,
+) -> Result<()> {
+    let bytes = metadata_file_size(snapshot, choice);
+    let needed_memory = backup::estimate_master_memory(
+        bytes,
+        backup::memory_per_metadata_byte(&snapshot.state, snapshot.report.master_report()),
+    );
+
     let memory = snapshot.restore_facts.get(&chosen.name).map_or(0, |s| s.state.memory);
     if memory < needed_memory {
         let left = format::format_bytes(memory);
@@ -160,7 +168,7 @@ fn select_rehearsal_node(
         );
         return Err(Error::new(ErrorKind::Refused, message).hint("choose another node with --on"));
     }
-    Ok(chosen.name.clone())
+    Ok(())
 }
 
 /// Returns the size in bytes of the selected metadata file, or 0 if it is unknown.
@@ -197,6 +205,7 @@ fn copy_and_build_metadata(
         .transpose()?;
     let after = query_live_version(operation, snapshot);
     let copying = started_at.elapsed();
+
     let build = MetadataBuildSpec {
         metadata_files: choice.metadata.clone(),
         base,
@@ -246,12 +255,10 @@ fn remove_rehearsal_files(
     );
     nodes.sort();
     nodes.dedup();
+
     for node in nodes {
-        if let Err(reason) = run_slow_command(
-            operation,
-            &node,
-            metadata_command(&["forget", moosefs_layout::RESTORE_DIR, run_id]),
-        ) {
+        let forget = metadata_command(&["forget", moosefs_layout::RESTORE_DIR, run_id]);
+        if let Err(reason) = run_slow_command(operation, &node, forget) {
             operation.monitor.print_note(&format!(
                 "warning: {}/{run_id} could not be removed: {reason}",
                 moosefs_layout::RESTORE_DIR
@@ -296,6 +303,7 @@ fn print_rehearsal_result(
     let (before, after) = rehearsal.live_versions;
     let matches_live =
         before.zip(after).map(|(before, after)| before <= built.version && built.version <= after);
+
     if operation.context.is_json() {
         let value = json!({
             "on": node,
@@ -329,17 +337,14 @@ fn print_rehearsal_result(
         rehearsal.build_time.as_secs_f64(),
     );
 
-    let live = before
-        .zip(after)
-        .map(|(before, after)| (format::format_number(before), format::format_number(after)));
-    match (matches_live, live) {
-        (Some(true), _) => {
-            text.push_str("  matches the active master's version at the time of the copy\n")
-        }
-        (_, Some((before, after))) => text.push_str(&format!(
+    if matches_live == Some(true) {
+        text.push_str("  matches the active master's version at the time of the copy\n");
+    } else if let Some((before, after)) = before.zip(after) {
+        let before = format::format_number(before);
+        let after = format::format_number(after);
+        text.push_str(&format!(
             "  the active master was at {before} before and {after} after the copy\n"
-        )),
-        _ => {}
+        ));
     }
     report::print_data(text.trim_end());
 }

@@ -16,7 +16,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
 use crate::health::preflight;
 use crate::health::restore::{RestoreChoice, RestoreSourceKind};
-use crate::inventory::model::NodeRole;
+use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::{self, plan::ClusterPlan};
 use crate::report;
 use crate::step::facts_of;
@@ -71,28 +71,15 @@ pub fn repair_volume(
 ) -> Result<Option<HostResults>> {
     let cluster = operation.cluster;
     let playbook = playbook::load_embedded_playbook("repair-volume")?;
+
     // Report invalid flags before the service is stopped.
-    snapshot
-        .assess_sources(args.from.as_deref())?
-        .choice
-        .map(|choice| apply_before_change(args, choice))
-        .transpose()?;
+    if let Some(choice) = snapshot.assess_sources(args.from.as_deref())?.choice {
+        apply_before_change(args, choice)?;
+    }
 
     let target = select_target_master(cluster, snapshot)?;
-    let unfinished = sources::find_unfinished_restore(&snapshot.restore_facts);
-    let continues = unfinished.is_some();
-    let continued = unfinished.filter(|run| {
-        !run.installed && !run.is_stale && !args.start_over && snapshot.live_version().is_none()
-    });
-    let run = continued.map_or_else(|| operation.run_id.clone(), |unfinished| unfinished.run);
-    let is_resumed = version_served_before_repair(snapshot, &run).is_some();
-    let restoring = MetadataRestore {
-        run_id: run,
-        target: target.name.clone(),
-        is_resumed: continues,
-        served_version: snapshot.live_version(),
-        ..MetadataRestore::default()
-    };
+    let restoring = new_or_resumed_restore(operation, args, snapshot, &target.name);
+    let is_resumed = version_served_before_repair(snapshot, &restoring.run_id).is_some();
 
     let plan = plan_on_reachable_nodes(&playbook, cluster, snapshot, &restoring, &[])?;
     let preflight = preflight::run_preflight_checks(
@@ -114,16 +101,7 @@ pub fn repair_volume(
     sources::ensure_running_metaloggers_readable(&snapshot.state, &snapshot.unreachable)?;
     ensure_preflight_passed(operation, &preflight, &[])?;
     ensure_no_refused_or_unknown_hosts(operation, &[&plan])?;
-    for master in cluster
-        .nodes_with_role(NodeRole::Master)
-        .filter(|master| !snapshot.restore_facts.contains_key(&master.name))
-    {
-        report::print_message(&format!(
-            "warning: {} cannot be reached: if it has recorded the corruption, it reports it again \
-             later",
-            master.name
-        ));
-    }
+    warn_about_unreachable_masters(cluster, snapshot);
 
     if args.dry_run {
         let steps = "after the repair, the metadata is restored from the best copy";
@@ -135,11 +113,48 @@ pub fn repair_volume(
     let question = "repair the file system on the metadata volume, then restore the metadata from \
                     the best copy; clients wait meanwhile";
     change::confirm_and_begin(operation, &plan, false, args.yes, question)?;
+
     let results = operation.run_plan(&plan);
     if run::all_succeeded(&results) {
         return Ok(Some(results));
     }
     Err(abort_failed_repair(operation, &plan, &results, is_resumed))
+}
+
+/// Returns the restore that the repair belongs to: an unfinished one that can be resumed, or else
+/// a new one.
+fn new_or_resumed_restore(
+    operation: &Operation,
+    args: &RestoreMetaArgs,
+    snapshot: &RestoreSnapshot,
+    target: &str,
+) -> MetadataRestore {
+    let unfinished = sources::find_unfinished_restore(&snapshot.restore_facts);
+    let is_resumed = unfinished.is_some();
+    let may_resume = !args.start_over && snapshot.live_version().is_none();
+    let resumable = unfinished.filter(|run| may_resume && !run.installed && !run.is_stale);
+
+    MetadataRestore {
+        run_id: resumable.map_or_else(|| operation.run_id.clone(), |unfinished| unfinished.run),
+        target: target.to_owned(),
+        is_resumed,
+        served_version: snapshot.live_version(),
+        ..MetadataRestore::default()
+    }
+}
+
+/// Warns that each unreachable master may report the corruption again after the repair.
+fn warn_about_unreachable_masters(cluster: &Cluster, snapshot: &RestoreSnapshot) {
+    let unreachable = cluster
+        .nodes_with_role(NodeRole::Master)
+        .filter(|master| !snapshot.restore_facts.contains_key(&master.name));
+    for master in unreachable {
+        report::print_message(&format!(
+            "warning: {} cannot be reached: if it has recorded the corruption, it reports it again \
+             later",
+            master.name
+        ));
+    }
 }
 
 /// Ends the operation after a failed repair, and returns the error to report.
@@ -160,13 +175,11 @@ fn abort_failed_repair(
                 .as_ref()
                 .is_some_and(|stopped| stopped.stage == "repair" && stopped.action.is_some())
     };
-    let undone = !is_resumed
-        && !results.values().any(began_repair)
-        && run::all_succeeded(&operation.undo_plan(plan, results));
-    operation.journal_end_as(
-        if undone { RunResult::RolledBack } else { RunResult::Incomplete },
-        results,
-    );
+
+    let can_undo = !is_resumed && !results.values().any(began_repair);
+    let undone = can_undo && run::all_succeeded(&operation.undo_plan(plan, results));
+    let result = if undone { RunResult::RolledBack } else { RunResult::Incomplete };
+    operation.journal_end_as(result, results);
 
     let kind = match (operation.interrupt.is_requested(), undone) {
         (true, _) => ErrorKind::Interrupted,

@@ -70,15 +70,12 @@ impl RestoreSnapshot {
     /// restricts the selection to one source; an unknown name is an input error.
     pub fn assess_sources(&self, from: Option<&str>) -> Result<RestoreAssessment> {
         let index = from.map(|from| self.find_source_index(from)).transpose()?;
-        Ok(assess_restore_sources(
-            &self.sources,
-            &RestoreEvidence {
-                disks_by_id: self.file_system_id_counts.clone(),
-                live_version: self.live_version(),
-                unread_side: self.unread_side.clone(),
-            },
-            index,
-        ))
+        let evidence = RestoreEvidence {
+            disks_by_id: self.file_system_id_counts.clone(),
+            live_version: self.live_version(),
+            unread_side: self.unread_side.clone(),
+        };
+        Ok(assess_restore_sources(&self.sources, &evidence, index))
     }
 
     /// Returns the metadata version of the serving master, or `None` if no master responds.
@@ -89,19 +86,17 @@ impl RestoreSnapshot {
     /// Returns the index of the source that `--from` names, or an input error that lists the valid
     /// names.
     fn find_source_index(&self, from: &str) -> Result<usize> {
-        self.sources
-            .iter()
-            .position(|s| s.matches_name(from) || is_local_backup_at(s, from))
-            .ok_or_else(|| {
-                let names: BTreeSet<String> =
-                    self.sources.iter().map(RestoreSource::name).collect();
-                Error::input(format!("--from {}: there is no such source", quote_if_needed(from)))
-                    .hint(format!(
-                        "available sources: {}",
-                        names.into_iter().collect::<Vec<_>>().join(", ")
-                    ))
-                    .hint("a backup on the control node is named by its directory")
-            })
+        let is_named =
+            |source: &RestoreSource| source.matches_name(from) || is_local_backup_at(source, from);
+        if let Some(index) = self.sources.iter().position(is_named) {
+            return Ok(index);
+        }
+
+        let names: BTreeSet<String> = self.sources.iter().map(RestoreSource::name).collect();
+        let names = names.into_iter().collect::<Vec<_>>().join(", ");
+        Err(Error::input(format!("--from {}: there is no such source", quote_if_needed(from)))
+            .hint(format!("available sources: {names}"))
+            .hint("a backup on the control node is named by its directory"))
     }
 }
 
@@ -109,10 +104,8 @@ impl RestoreSnapshot {
 /// stored under their canonical path, while `path` may be relative (`./prod-1`) or contain symbolic
 /// links.
 fn is_local_backup_at(source: &RestoreSource, path: &str) -> bool {
-    let is_same_directory = || {
-        std::fs::canonicalize(path)
-            .is_ok_and(|is_same_directory| is_same_directory == Path::new(&source.path))
-    };
+    let is_same_directory =
+        || std::fs::canonicalize(path).is_ok_and(|resolved| resolved == Path::new(&source.path));
     source.node.is_none() && path.contains('/') && is_same_directory()
 }
 
@@ -131,13 +124,11 @@ pub fn find_unfinished_restore(
     let mut states = restore_facts
         .values()
         .map(|node_facts| &node_facts.state)
-        .filter(|states| states.run.as_deref() == Some(run));
-    let is_old = age >= MAX_RESUME_AGE_SECONDS || has_restore_finished(restore_facts, run);
-    Some(UnfinishedRestore {
-        run: run.to_owned(),
-        installed: states.any(|t| t.installed),
-        is_stale: is_old,
-    })
+        .filter(|state| state.run.as_deref() == Some(run));
+
+    let installed = states.any(|state| state.installed);
+    let is_stale = age >= MAX_RESUME_AGE_SECONDS || has_restore_finished(restore_facts, run);
+    Some(UnfinishedRestore { run: run.to_owned(), installed, is_stale })
 }
 
 /// Returns whether any node records that the metadata of the restore `run_id` was installed and
@@ -170,31 +161,7 @@ pub fn observe_restore_sources(
 ) -> Result<RestoreSnapshot> {
     let (report, state) =
         observe::observe_cluster(cluster, fleet, &observe::survey_node, locks, sink);
-    let servers =
-        cluster.nodes.iter().filter(|n| n.roles.iter().any(|role| *role != NodeRole::Client));
-    let probe_results =
-        fleet.for_each_host(&servers.map(|n| n.name.clone()).collect(), |node, slot, semaphore| {
-            facts_of(&state, &node.name)
-                .ok_or_else(|| survey_failure_reason(&state, &node.name))?;
-            semaphore.with_permit(|| {
-                probe_restore_facts(
-                    cluster,
-                    node,
-                    slot.transport().ok_or("the connection is lost")?,
-                )
-            })
-        });
-
-    let mut restore_facts = BTreeMap::new();
-    let mut unreachable = Vec::new();
-    for (node, result) in probe_results {
-        match result {
-            Ok(node_facts) => {
-                restore_facts.insert(node, node_facts);
-            }
-            Err(reason) => unreachable.push((node, reason)),
-        }
-    }
+    let (restore_facts, unreachable) = probe_servers(cluster, fleet, &state);
 
     let mut sources = collect_node_sources(cluster, &state, &restore_facts);
     sources.extend(backups);
@@ -224,6 +191,37 @@ pub fn observe_restore_sources(
         file_system_id_counts,
         unread_side,
     })
+}
+
+/// Probes every node except pure clients. Returns the facts of those that responded, and the names
+/// of the others, each with the reason.
+fn probe_servers(
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    state: &ClusterState,
+) -> (BTreeMap<String, RestoreFacts>, Vec<(String, String)>) {
+    let servers =
+        cluster.nodes.iter().filter(|n| n.roles.iter().any(|role| *role != NodeRole::Client));
+    let names = servers.map(|node| node.name.clone()).collect();
+    let probe_results = fleet.for_each_host(&names, |node, slot, semaphore| {
+        facts_of(state, &node.name).ok_or_else(|| survey_failure_reason(state, &node.name))?;
+        semaphore.with_permit(|| {
+            let transport = slot.transport().ok_or("the connection is lost")?;
+            probe_restore_facts(cluster, node, transport)
+        })
+    });
+
+    let mut restore_facts = BTreeMap::new();
+    let mut unreachable = Vec::new();
+    for (node, result) in probe_results {
+        match result {
+            Ok(node_facts) => {
+                restore_facts.insert(node, node_facts);
+            }
+            Err(reason) => unreachable.push((node, reason)),
+        }
+    }
+    (restore_facts, unreachable)
 }
 
 /// Returns the name of a master whose volume could not be read although DRBD does not consider it
@@ -284,37 +282,13 @@ pub fn ensure_running_metaloggers_readable(
 }
 
 /// Returns the restore sources on the nodes: the volume, the metaloggers' directories and the saved
-/// copies. If DRBD is connected and one side of the volume is readable, only that side is listed.
+/// copies.
 fn collect_node_sources(
     cluster: &Cluster,
     state: &ClusterState,
     restore_facts: &BTreeMap<String, RestoreFacts>,
 ) -> Vec<RestoreSource> {
-    let mut sources = Vec::new();
-    let resource = |name: &str| facts_of(state, name).and_then(|f| f.drbd.resource(cluster));
-    let connected = |name: &str| resource(name).is_some_and(|r| r.connection.is_connected());
-    let sides = cluster
-        .masters()
-        .into_iter()
-        .filter_map(|n| Some((n, restore_facts.get(&n.name)?.volume.as_ref()?)));
-    let mut sides: Vec<(&Node, &std::result::Result<_, String>)> = sides.collect();
-    sides.sort_by_key(|(_, side)| side.is_err());
-    for (index, (node, side)) in sides.iter().enumerate() {
-        if index > 0 && connected(&node.name) && sides[0].1.is_ok() {
-            continue;
-        }
-        let path = cluster.data_path();
-        let node = Some(node.name.clone());
-        let contents = (*side).clone();
-        sources.push(RestoreSource {
-            kind: RestoreSourceKind::Volume,
-            node,
-            path,
-            current: true,
-            backup_time: None,
-            contents,
-        });
-    }
+    let mut sources = collect_volume_sources(cluster, state, restore_facts);
 
     let resumable =
         find_unfinished_restore(restore_facts).filter(|unfinished| !unfinished.is_stale);
@@ -326,37 +300,77 @@ fn collect_node_sources(
             .as_ref()
             .filter(|run| resumable.as_ref().is_some_and(|c| c.run == **run));
         let is_discarded = has_missed_finished_restore(restore_facts, node_facts);
-        let is_metalogger_copy =
-            |path: &str| path.rsplit('/').next().is_some_and(|name| name.starts_with("metalogger"));
-        let source = |place, contents: &MetadataDirectory| RestoreSource {
-            kind: place,
-            node: Some(node.name.clone()),
-            current: match place {
-                RestoreSourceKind::Metalogger => !is_discarded,
-                _ => {
-                    run.is_some_and(|run| contents.path.contains(&format!("/{run}/")))
-                        && !(is_discarded && is_metalogger_copy(&contents.path))
-                }
-            },
-            path: contents.path.clone(),
-            backup_time: None,
-            contents: Ok(contents.clone()),
-        };
-
-        sources.extend(
-            node_facts
-                .metalogger
-                .iter()
-                .map(|contents| source(RestoreSourceKind::Metalogger, contents)),
-        );
-        sources.extend(
-            node_facts
-                .saved_copies
-                .iter()
-                .map(|contents| source(RestoreSourceKind::SavedCopy, contents)),
-        );
+        sources.extend(collect_copies_on_node(node, node_facts, run, is_discarded));
     }
     sources
+}
+
+/// Returns the sides of the volume as sources. If DRBD is connected and one side is readable, only
+/// that side is listed.
+fn collect_volume_sources(
+    cluster: &Cluster,
+    state: &ClusterState,
+    restore_facts: &BTreeMap<String, RestoreFacts>,
+) -> Vec<RestoreSource> {
+    let resource = |name: &str| facts_of(state, name).and_then(|f| f.drbd.resource(cluster));
+    let connected = |name: &str| resource(name).is_some_and(|r| r.connection.is_connected());
+    let sides = cluster
+        .masters()
+        .into_iter()
+        .filter_map(|n| Some((n, restore_facts.get(&n.name)?.volume.as_ref()?)));
+    let mut sides: Vec<(&Node, &std::result::Result<_, String>)> = sides.collect();
+    sides.sort_by_key(|(_, side)| side.is_err());
+
+    let mut sources = Vec::new();
+    for (index, (node, side)) in sides.iter().enumerate() {
+        let is_duplicate = index > 0 && connected(&node.name) && sides[0].1.is_ok();
+        if is_duplicate {
+            continue;
+        }
+        sources.push(RestoreSource {
+            kind: RestoreSourceKind::Volume,
+            node: Some(node.name.clone()),
+            path: cluster.data_path(),
+            current: true,
+            backup_time: None,
+            contents: (*side).clone(),
+        });
+    }
+    sources
+}
+
+/// Returns the metalogger's directory and the saved copies of one node as sources.
+///
+/// `resumable_run` is the restore whose saved copies are still current. `is_discarded` is whether
+/// the metalogger has missed a finished restore.
+fn collect_copies_on_node(
+    node: &Node,
+    node_facts: &RestoreFacts,
+    resumable_run: Option<&String>,
+    is_discarded: bool,
+) -> Vec<RestoreSource> {
+    let is_metalogger_copy =
+        |path: &str| path.rsplit('/').next().is_some_and(|name| name.starts_with("metalogger"));
+    let source = |kind, contents: &MetadataDirectory, current| RestoreSource {
+        kind,
+        node: Some(node.name.clone()),
+        current,
+        path: contents.path.clone(),
+        backup_time: None,
+        contents: Ok(contents.clone()),
+    };
+
+    let metalogger = node_facts
+        .metalogger
+        .iter()
+        .map(|contents| source(RestoreSourceKind::Metalogger, contents, !is_discarded));
+    let saved_copies = node_facts.saved_copies.iter().map(|contents| {
+        let belongs_to_run =
+            resumable_run.is_some_and(|run| contents.path.contains(&format!("/{run}/")));
+        let has_discarded_changes = is_discarded && is_metalogger_copy(&contents.path);
+        source(RestoreSourceKind::SavedCopy, contents, belongs_to_run && !has_discarded_changes)
+    });
+    metalogger.chain(saved_copies).collect()
 }
 
 /// Marks the saved copies in `now` as current if they were current in `before`, when the operator
@@ -389,8 +403,9 @@ fn find_backups_in(dir: &Path) -> Result<Vec<RestoreSource>> {
     let mut candidates = vec![dir.to_path_buf()];
     for entry in std::fs::read_dir(dir).map_err(input_error)? {
         let path = entry.map_err(input_error)?.path();
-        if path.is_dir() && !path.file_name().is_some_and(|n| n.to_string_lossy().starts_with('.'))
-        {
+        let is_hidden =
+            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
+        if path.is_dir() && !is_hidden {
             candidates.push(path);
         }
     }
@@ -414,14 +429,10 @@ fn find_backups_in(dir: &Path) -> Result<Vec<RestoreSource>> {
 /// Returns whether `dir` contains a metadata file or cannot be listed. Backups are readable only by
 /// their creator, so an unreadable directory is included and later shown with the reason.
 fn may_hold_metadata(dir: &Path) -> bool {
-    let holds = |mut entries: std::fs::ReadDir| {
-        entries.any(|e| {
-            e.is_ok_and(|e| {
-                MetadataFileKind::from_name(&e.file_name().to_string_lossy()).is_restore_base()
-            })
-        })
-    };
-    std::fs::read_dir(dir).map_or(true, holds)
+    let Ok(entries) = std::fs::read_dir(dir) else { return true };
+    entries.flatten().any(|entry| {
+        MetadataFileKind::from_name(&entry.file_name().to_string_lossy()).is_restore_base()
+    })
 }
 
 /// Reads one local backup directory as a restore source. A read error is recorded in the source.

@@ -79,13 +79,14 @@ fn save_source_on_node(
         // called elsewhere.
         _ => format!("metalogger-{}", &sha256_hex(source.path.as_bytes())[..8]),
     };
-    let source_path =
-        if source.kind == RestoreSourceKind::Volume { "@VIEW" } else { source.path.as_str() };
-    let mut argv = metadata_command(&["keep", &work_dir, source_path, &name, "live"]);
 
-    if source.kind == RestoreSourceKind::Volume {
+    let is_volume = source.kind == RestoreSourceKind::Volume;
+    let source_path = if is_volume { "@VIEW" } else { source.path.as_str() };
+    let mut argv = metadata_command(&["keep", &work_dir, source_path, &name, "live"]);
+    if is_volume {
         argv.splice(0..0, [HA_SCRIPT.to_owned(), "view".to_owned()]);
     }
+
     let output = run_slow_command(operation, node, argv)?;
     saved_copy::parse_saved_copy(&output)
         .ok_or_else(|| format!("{node}: unexpected output: {}", output.trim()))
@@ -114,11 +115,9 @@ fn checksum_and_verify_directory(dir: &Path) -> Result<SavedMetadataCopy, String
         let name = entry.file_name().to_string_lossy().into_owned();
         let kind = MetadataFileKind::from_name(&name);
         if kind.is_restore_base() || kind.is_changelog() {
-            files.push((
-                name,
-                entry.metadata().map_err(format_error)?.len(),
-                crate::archive::file_sha256(&entry.path()).map_err(format_error)?,
-            ));
+            let size = entry.metadata().map_err(format_error)?.len();
+            let checksum = archive::file_sha256(&entry.path()).map_err(format_error)?;
+            files.push((name, size, checksum));
         }
     }
 
@@ -143,9 +142,10 @@ fn verify_backup_integrity(dir: &Path, files: &[(String, u64, String)]) -> Resul
         .filter_map(|line| line.split_once("  "))
         .filter(|(_, name)| needed(name));
 
-    match listed.find(|(sum, name)| {
-        !files.iter().any(|(file, _, actual_sum)| file == name && actual_sum == sum)
-    }) {
+    let is_intact = |name: &str, sum: &str| {
+        files.iter().any(|(file, _, actual_sum)| file == name && actual_sum == sum)
+    };
+    match listed.find(|(sum, name)| !is_intact(name, sum)) {
         Some((_, name)) => Err(format!(
             "{} has changed since the backup was created: its checksum (SHA-256) differs",
             dir.join(name).display()
@@ -244,13 +244,9 @@ fn upload_copy(
     ));
 
     let bytes = saved.total_bytes().to_string();
-    if run_slow_command(
-        operation,
-        target,
-        metadata_command(&["receive", &work_dir, &name, &bytes]),
-    )?
-    .contains("file=")
-    {
+    let receive = metadata_command(&["receive", &work_dir, &name, &bytes]);
+    let is_already_there = run_slow_command(operation, target, receive)?.contains("file=");
+    if is_already_there {
         return Ok(name);
     }
 
@@ -277,6 +273,7 @@ fn upload_copy(
         .map_err(|e| e.to_string())
     })
     .map_err(|e| format!("{target}: {e}"))?;
+
     run_slow_command(operation, target, metadata_command(&["arrived", &work_dir, &name]))?;
     Ok(name)
 }
