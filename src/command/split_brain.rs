@@ -2,6 +2,8 @@
 //! copy of the volume independently. The entry point is [`run_split_brain`].
 
 mod backup;
+mod outcome;
+mod resolution;
 mod resolve;
 
 use std::time::Duration;

@@ -1,83 +1,36 @@
 //! `mfsctl inventory init MACHINE...`: derives a new inventory from the machines themselves, and
 //! prompts for what cannot be discovered. The entry point is [`discover_inventory`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, IsTerminal};
-use std::net::{IpAddr, Ipv4Addr};
+mod host;
+mod overview;
+mod prompt;
+mod roles;
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use serde_json::json;
 
+use self::host::{AssignedHost, DiscoveredHost, is_valid_node_name};
+use self::overview::print_discovered_hosts;
+use self::prompt::prompt_with_default;
+use self::roles::assign_roles;
 use super::address::{self, AddressReason, is_in_same_network};
-use super::flags::{self, InventoryInitArgs, MachineArg};
+use super::flags::InventoryInitArgs;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::fact::arp::ArpProbeRequest;
-use crate::fact::network::InterfaceAddress;
 use crate::health::preflight::CheckName;
 use crate::health::vip_conflict::VipUsage;
-use crate::inventory::model::NodeSshConfig;
 use crate::inventory::rule;
 use crate::inventory::starter::{StarterInventory, StarterNode};
-use crate::inventory::suggest::format_word_list;
 use crate::report;
-use crate::report::format::{format_bytes, sanitize_line};
-use crate::report::table::{self, plain_cell};
-use crate::survey::discover::{DiscoveredMachine, InspectedDisk, discover_machine};
+use crate::survey::discover::{InspectedDisk, discover_machine};
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;
 use crate::workflow::new_inventory::{examine_machines, ssh_inventory_entries};
 use crate::workflow::vip_probe::run_arp_probe;
-
-/// A machine as the operator specified it, together with the facts discovered on it.
-struct DiscoveredHost {
-    host_arg: String,
-    ssh: NodeSshConfig,
-    machine: DiscoveredMachine,
-}
-
-/// A machine that has been assigned a role, with its name in the new inventory.
-struct AssignedHost<'h> {
-    host: &'h DiscoveredHost,
-    name: String,
-    /// The machine's address, if the operator gave one.
-    address: Option<Ipv4Addr>,
-}
-
-impl DiscoveredHost {
-    /// Returns the host name that the operator typed if it is a valid node name, otherwise the
-    /// machine's own host name.
-    fn name(&self) -> &str {
-        self.ssh
-            .host
-            .as_deref()
-            .filter(|host| is_valid_node_name(host))
-            .unwrap_or(&self.machine.hostname)
-    }
-
-    /// Returns whether `name` refers to this machine, by its full or short host name or as it was
-    /// given on the command line.
-    fn matches_name(&self, name: &str) -> bool {
-        let host = self.ssh.host.as_deref();
-        self.machine.hostname == name
-            || self.host_arg == name
-            || host == Some(name)
-            || self.machine.hostname.split('.').next() == Some(name)
-    }
-
-    /// Returns the disks that hold no data, smallest first.
-    fn empty_disks(&self) -> Vec<&InspectedDisk> {
-        let mut disks: Vec<&InspectedDisk> =
-            self.machine.disks.iter().filter(|d| d.usage.is_empty()).collect();
-        disks.sort_by_key(|d| d.disk.size);
-        disks
-    }
-}
-
-/// Returns whether `text` is a valid node name and not an IP address.
-fn is_valid_node_name(text: &str) -> bool {
-    text.parse::<IpAddr>().is_err() && rule::validate_node_name(text).is_ok()
-}
 
 /// Inspects the machines named in `args`, assigns their roles, addresses and disks, and returns the
 /// description from which a new inventory is rendered.
@@ -102,23 +55,10 @@ pub fn discover_inventory(
     let interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     let [masters, chunkservers, clients] = assign_roles(args, &hosts, interactive)?;
     check_unique_host_names(masters.iter().map(|master| (master.name.as_str(), master.host)))?;
+
     let vip = match args.vip {
         Some(vip) => vip,
-        None => {
-            let master_address =
-                address::choose_address(&masters[0].host.machine, masters[0].address, None)?.0;
-            let network = Ipv4Net::new(master_address.address, master_address.prefix)
-                .map(|network| network.trunc().to_string())
-                .unwrap_or_default();
-            let prompt = format!("Virtual IP, a free address of {network}");
-            let text = prompt_with_default(interactive, &prompt, "")?.ok_or_else(|| {
-                Error::input(format!(
-                    "the virtual IP is missing: {prompt}; it moves with the active master"
-                ))
-                .hint("add --vip ADDRESS")
-            })?;
-            text.parse().map_err(|_| Error::input(format!("{text:?} is not an IPv4 address")))?
-        }
+        None => prompt_for_vip(&masters[0], interactive)?,
     };
 
     let prefix = vip_prefix_length(&masters, vip)?;
@@ -169,6 +109,23 @@ pub fn discover_inventory(
         chunkservers,
         clients,
     })
+}
+
+/// Asks the operator for a virtual IP in the network of `master`.
+fn prompt_for_vip(master: &AssignedHost, interactive: bool) -> Result<Ipv4Addr> {
+    let master_address = address::choose_address(&master.host.machine, master.address, None)?.0;
+    let network = Ipv4Net::new(master_address.address, master_address.prefix)
+        .map(|network| network.trunc().to_string())
+        .unwrap_or_default();
+
+    let prompt = format!("Virtual IP, a free address of {network}");
+    let text = prompt_with_default(interactive, &prompt, "")?.ok_or_else(|| {
+        Error::input(format!(
+            "the virtual IP is missing: {prompt}; it moves with the active master"
+        ))
+        .hint("add --vip ADDRESS")
+    })?;
+    text.parse().map_err(|_| Error::input(format!("{text:?} is not an IPv4 address")))
 }
 
 /// Sends ARP probes for the virtual IP from both masters, to find out whether another host uses it.
@@ -258,200 +215,6 @@ fn vip_prefix_length(masters: &[AssignedHost], vip: Ipv4Addr) -> Result<u8> {
     Ok(32)
 }
 
-/// Prints the machines with their addresses and disks: as a table on standard error, or as JSON on
-/// standard output.
-fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
-    if context.is_json() {
-        let disk = |d: &InspectedDisk| {
-            json!({
-                "device": d.disk.stable_path(),
-                "bytes": d.disk.size,
-                "model": d.disk.model,
-                "holds": d.usage,
-            })
-        };
-        let address = |a: &InterfaceAddress| {
-            json!({
-                "interface": a.interface,
-                "address": a.address,
-                "prefix": a.prefix,
-            })
-        };
-
-        let host = |DiscoveredHost { host_arg, machine, .. }: &DiscoveredHost| {
-            let addresses: Vec<_> = machine.addresses.iter().map(address).collect();
-            let disks: Vec<_> = machine.disks.iter().map(disk).collect();
-            json!({
-                "machine": host_arg,
-                "hostname": machine.hostname,
-                "system": machine.system,
-                "addresses": addresses,
-                "disks": disks,
-            })
-        };
-        return report::print_json(
-            &json!({ "machines": hosts.iter().map(host).collect::<Vec<_>>() }),
-        );
-    }
-
-    let mut rows = Vec::new();
-    for DiscoveredHost { machine, .. } in hosts {
-        rows.push(
-            [
-                sanitize_line(&machine.hostname),
-                sanitize_line(&machine.system),
-                String::new(),
-                sanitize_line(&address::format_addresses(machine)),
-            ]
-            .map(plain_cell)
-            .to_vec(),
-        );
-        for candidate in &machine.disks {
-            let holds = if candidate.usage.is_empty() {
-                "empty".to_owned()
-            } else {
-                sanitize_line(&candidate.usage.join("; "))
-            };
-            rows.push(
-                [
-                    String::new(),
-                    sanitize_line(candidate.disk.stable_path()),
-                    format_bytes(candidate.disk.size),
-                    holds,
-                ]
-                .map(plain_cell)
-                .to_vec(),
-            );
-        }
-    }
-
-    report::print_message(
-        table::render_table(
-            "Machines",
-            &["name", "system, disks", "size", "addresses, contents"],
-            &rows,
-            false,
-        )
-        .trim_end(),
-    );
-
-    let internal = |host: &DiscoveredHost| -> Vec<String> {
-        let internal = host
-            .machine
-            .addresses
-            .iter()
-            .filter(|a| host.machine.place.host_only_bridges.contains(&a.interface));
-        internal.map(|a| format!("{} ({})", a.address, a.interface)).collect()
-    };
-    let internal: BTreeSet<String> = hosts.iter().flat_map(internal).collect();
-
-    if !internal.is_empty() {
-        let internal: Vec<&str> = internal.iter().map(String::as_str).collect();
-        report::print_message(&format!(
-            "left out: {}; only containers and virtual machines of the same machine are in these \
-             networks",
-            format_word_list(&internal)
-        ));
-    }
-}
-
-/// Assigns the machines to roles, and returns the masters, the chunkservers and the clients.
-///
-/// The flags take precedence, then the operator's replies to prompts. By default the first two
-/// machines are masters and the others are chunkservers. If that leaves only one chunkserver, the
-/// masters are chunkservers too.
-fn assign_roles<'h>(
-    args: &InventoryInitArgs,
-    hosts: &'h [DiscoveredHost],
-    interactive: bool,
-) -> Result<[Vec<AssignedHost<'h>>; 3]> {
-    let find = |MachineArg { name, address }: &MachineArg| {
-        let known: Vec<&str> = hosts.iter().map(DiscoveredHost::name).collect();
-        let has_address = |host: &&DiscoveredHost| {
-            address.is_some_and(|address| {
-                host.machine.addresses.iter().any(|candidate| candidate.address == address)
-            })
-        };
-        let found = hosts
-            .iter()
-            .find(|host| host.matches_name(name))
-            .or_else(|| hosts.iter().find(has_address));
-        found.ok_or_else(|| {
-            Error::input(format!("{name:?} is not one of the machines examined"))
-                .hint(format!("the machines are {}", format_word_list(&known)))
-        })
-    };
-
-    let mut unassigned: Vec<&DiscoveredHost> = hosts.iter().collect();
-    let mut take = |flag: &[MachineArg],
-                    prompt: &str,
-                    defaults: usize,
-                    companions: &[AssignedHost<'h>]|
-     -> Result<Vec<AssignedHost<'h>>> {
-        let named: Vec<MachineArg> = match flag {
-            [] if unassigned.is_empty() => Vec::new(),
-            [] => {
-                let mut defaults: Vec<&str> =
-                    unassigned.iter().take(defaults).map(|host| host.name()).collect();
-                // The companions are proposed only if a single machine would have the role
-                // otherwise.
-                if defaults.len() == 1 && !companions.is_empty() {
-                    defaults.extend(companions.iter().map(|companion| companion.host.name()));
-                    report::print_message(super::MASTERS_STORE_CHUNKS_NOTE);
-                }
-                let text = prompt_with_default(interactive, prompt, &defaults.join(","))?
-                    .unwrap_or_default();
-                let words =
-                    text.split(',').map(str::trim).filter(|w| !w.is_empty() && *w != "none");
-                words
-                    .map(|word| flags::parse_machine_arg(word).map_err(Error::input))
-                    .collect::<Result<_>>()?
-            }
-            flag => flag.to_vec(),
-        };
-
-        let chosen = |named_host: &MachineArg| {
-            let host = find(named_host)?;
-            let name = if is_valid_node_name(&named_host.name) {
-                named_host.name.as_str()
-            } else {
-                host.name()
-            };
-            Ok(AssignedHost { host, name: name.to_owned(), address: named_host.address })
-        };
-        let found = named.iter().map(chosen).collect::<Result<Vec<_>>>()?;
-        unassigned
-            .retain(|host| !found.iter().any(|named_host| std::ptr::eq(named_host.host, *host)));
-        Ok(found)
-    };
-
-    let mut masters = take(&args.masters, "The two masters", 2, &[])?;
-    if args.masters.is_empty() && !interactive {
-        report::print_message("guessed: the first two machines are the masters; see --masters");
-    }
-    for AssignedHost { host, name, .. } in &mut masters {
-        let candidate = &host.machine.hostname;
-        if name != candidate {
-            report::print_message(&format!(
-                "{name} is named {candidate} in the inventory: DRBD requires a master's name to \
-                 match `uname -n`"
-            ));
-            name.clone_from(candidate);
-        }
-    }
-
-    // If the flags name the clients, the remaining machines are the default chunkservers.
-    let clients =
-        if args.clients.is_empty() { Vec::new() } else { take(&args.clients, "", 0, &[])? };
-    let chunkservers = take(&args.chunkservers, "Chunkservers", usize::MAX, &masters)?;
-    let clients = if clients.is_empty() { take(&[], "Clients", 0, &[])? } else { clients };
-    if masters.len() != 2 {
-        return Err(Error::input(format!("two masters are needed, not {}", masters.len()))
-            .hint("name two machines: --masters a,b"));
-    }
-    Ok([masters, chunkservers, clients])
-}
-
 /// Builds a machine's inventory entry: its address, the SSH settings that differ from the defaults
 /// and, for a chunkserver, its empty disks. The reason for the address is recorded in `guessed`.
 fn build_member(
@@ -537,29 +300,13 @@ fn choose_metadata_disk(
     Ok(disk)
 }
 
-/// Prompts the operator for one line. Returns `default` if the reply is empty or `interactive` is
-/// false, and `None` if `default` is empty too.
-fn prompt_with_default(interactive: bool, prompt: &str, default: &str) -> Result<Option<String>> {
-    let mut line = String::new();
-    if interactive {
-        report::print_message(&format!(
-            "{prompt} [{}]:",
-            if default.is_empty() { "none" } else { default }
-        ));
-        std::io::stdin()
-            .lock()
-            .read_line(&mut line)
-            .map_err(|e| Error::failed(format!("cannot read the answer: {e}")))?;
-    }
-    let reply = if line.trim().is_empty() { default } else { line.trim() };
-    Ok((!reply.is_empty()).then(|| reply.to_owned()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::fact::disk::DiscoveredDisk;
+    use crate::fact::network::InterfaceAddress;
     use crate::fact::network_location::NetworkLocation;
+    use crate::survey::discover::DiscoveredMachine;
     use crate::workflow::new_inventory::parse_ssh_destination;
 
     /// Builds a machine with the addresses `10.0.0.<last_octet>` and `10.1.0.<last_octet>`. Each

@@ -27,13 +27,28 @@ pub struct InventoryInitArgs {
     #[arg(long, value_name = "DEVICE")]
     pub disk: Option<String>,
     /// The two masters; only the names if you also name machines
-    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
+    #[arg(
+        long,
+        value_name = "NAME=ADDRESS,…",
+        value_delimiter = ',',
+        value_parser = parse_machine_arg
+    )]
     pub masters: Vec<MachineArg>,
     /// Chunkservers; the masters may be among them
-    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
+    #[arg(
+        long,
+        value_name = "NAME=ADDRESS,…",
+        value_delimiter = ',',
+        value_parser = parse_machine_arg
+    )]
     pub chunkservers: Vec<MachineArg>,
     /// Clients
-    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
+    #[arg(
+        long,
+        value_name = "NAME=ADDRESS,…",
+        value_delimiter = ',',
+        value_parser = parse_machine_arg
+    )]
     pub clients: Vec<MachineArg>,
     /// A preflight check that may fail: virtual-ip, on a network with proxy ARP
     #[arg(long, value_name = "CHECK", requires = "machines")]

@@ -21,67 +21,24 @@ use crate::inventory::workstation::read_inventory_file;
 use crate::report;
 use crate::workflow::new_inventory::ssh_inventory_entries;
 
+const FORMATS_HINT: &str = "--from takes an Ansible inventory, a hosts file, a table, or a list of \
+                            addresses";
+
 /// Reads an Ansible inventory, a hosts file or a list of addresses, and returns the description
 /// from which a new inventory is rendered.
 pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<StarterInventory> {
-    let text = read_inventory_file(file).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
-    if text.len() > MAX_FOREIGN_FILE_MIB << 20 {
-        return Err(import_error(
-            file,
-            ImportError::past_limit(0, &format!("{MAX_FOREIGN_FILE_MIB} MiB")),
-        ));
-    }
-
+    let (description, MachineList { mut machines, notes }) = read_machine_list(file)?;
     let display_path = file.display();
-    let formats_hint = "--from takes an Ansible inventory, a hosts file, a table, or a list of \
-                        addresses";
-    let mut foreign = foreign::recognise_foreign_file(&text).ok_or_else(|| {
-        match parse_inventory_text(&display_path.to_string(), &text) {
-            // A tab or a similar YAML error can keep an otherwise valid list from being recognised.
-            Err(errors) if errors.iter().any(|error| error.is_syntax_error) => {
-                inventory_error(&errors)
-            }
-            _ => Error::input(format!(
-                "{display_path} is not a list of machines in a supported format"
-            ))
-            .hint(formats_hint),
-        }
-    })?;
-
-    // A plain list of addresses is also a valid Ansible inventory.
-    if matches!(foreign.content, ForeignContent::List(_)) && has_variable_files(file) {
-        foreign.content = Some(foreign::ansible::parse_ini(&text))
-            .filter(|inventory| inventory.error.is_none())
-            .map_or(foreign.content, ForeignContent::Ansible);
-    }
-
-    let MachineList { mut machines, notes } = match foreign.content {
-        ForeignContent::Ansible(inventory) => {
-            print_unread_ansible_settings(file);
-            MachineList::from_ansible_hosts(resolve_ansible_hosts(file, &text, inventory)?)
-        }
-        ForeignContent::List(list) => list,
-        ForeignContent::Invalid(error) => return Err(import_error(file, error).hint(formats_hint)),
-        ForeignContent::Nothing => MachineList::default(),
-    };
-
     if machines.is_empty() {
-        return Err(Error::input(format!(
-            "{display_path} is {}, which lists no machines",
-            foreign.description
-        ))
-        .hint(formats_hint));
+        let message = format!("{display_path} is {description}, which lists no machines");
+        return Err(Error::input(message).hint(FORMATS_HINT));
     }
 
     let listed_vip = machines
         .iter()
         .position(|machine| is_vip_entry(args, machine))
         .and_then(|index| machines.remove(index).address);
-    report::print_message(&format!(
-        "{display_path} is {}: {} machines",
-        foreign.description,
-        machines.len()
-    ));
+    report::print_message(&format!("{display_path} is {description}: {} machines", machines.len()));
 
     let vip_note = listed_vip.map(|vip| {
         format!("guessed: {DEFAULT_VIP_NAME} ({vip}) is the virtual IP, not a machine; see --vip")
@@ -114,6 +71,49 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
         clients: members(|roles| roles.len() == 1 && roles.contains(&NodeRole::Client)),
         user,
     })
+}
+
+/// Reads a file in any supported format. Returns a description of the format, and the machines.
+fn read_machine_list(file: &Path) -> Result<(&'static str, MachineList)> {
+    let text = read_inventory_file(file).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
+    if text.len() > MAX_FOREIGN_FILE_MIB << 20 {
+        return Err(import_error(
+            file,
+            ImportError::past_limit(0, &format!("{MAX_FOREIGN_FILE_MIB} MiB")),
+        ));
+    }
+
+    let display_path = file.display();
+    let mut foreign = foreign::recognise_foreign_file(&text).ok_or_else(|| {
+        match parse_inventory_text(&display_path.to_string(), &text) {
+            // A tab or a similar YAML error can keep an otherwise valid list from being recognised.
+            Err(errors) if errors.iter().any(|error| error.is_syntax_error) => {
+                inventory_error(&errors)
+            }
+            _ => Error::input(format!(
+                "{display_path} is not a list of machines in a supported format"
+            ))
+            .hint(FORMATS_HINT),
+        }
+    })?;
+
+    // A plain list of addresses is also a valid Ansible inventory.
+    if matches!(foreign.content, ForeignContent::List(_)) && has_variable_files(file) {
+        foreign.content = Some(foreign::ansible::parse_ini(&text))
+            .filter(|inventory| inventory.error.is_none())
+            .map_or(foreign.content, ForeignContent::Ansible);
+    }
+
+    let list = match foreign.content {
+        ForeignContent::Ansible(inventory) => {
+            print_unread_ansible_settings(file);
+            MachineList::from_ansible_hosts(resolve_ansible_hosts(file, &text, inventory)?)
+        }
+        ForeignContent::List(list) => list,
+        ForeignContent::Invalid(error) => return Err(import_error(file, error).hint(FORMATS_HINT)),
+        ForeignContent::Nothing => MachineList::default(),
+    };
+    Ok((foreign.description, list))
 }
 
 /// Returns whether an entry is the name of the virtual IP. It is a machine if it has a role, or if

@@ -1,37 +1,22 @@
 //! `mfsctl split-brain resolve`: keeps one side of the volume, and discards the other side's
 //! changes after saving them. The entry point is [`run_split_brain_resolve`].
 
-use std::path::PathBuf;
-
-use serde_json::json;
-
+use super::outcome::finish_resolution;
+use super::resolution::{POST_CONNECT_STAGES, SplitBrainResolution};
 use super::{backup, print_sides, probe_both_sides};
 use crate::context::CommandContext;
-use crate::engine::run::{self, HostResults, HostStop, StopKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::volume_side::VolumeSide;
 use crate::health::split_brain::{ReplicationDiagnosis, SplitBrainReport, diagnose_split_brain};
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::playbook::plan::{self, ClusterPlan, PlanScope};
-use crate::playbook::{self, Playbook};
-use crate::report::{self, format, split_brain};
-use crate::step::ha_agent::split_brain::side_backup_kind;
-use crate::step::{ClusterState, RunOptions, SideBackup, SideRebuild};
+use crate::playbook;
+use crate::playbook::plan::ClusterPlan;
+use crate::report::{self, split_brain};
+use crate::step::{ClusterState, SideBackup, SideRebuild};
 use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts};
 use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::require_master;
-use crate::workflow::operation::{self, Operation, RunRecord};
-use crate::workflow::outcome::{RunReport, finish_run};
-use crate::workflow::saved_copy;
-
-/// Stages that demote and save the discarded side. They run before its copy is downloaded.
-const SAVE_STAGES: &[&str] = &["hold", "let-go", "save"];
-/// Stages that run once the backup is secured: they discard the changes, resync and resume the
-/// service.
-const DISCARD_STAGES: &[&str] =
-    &["hold", "part", "discard", "connect", "synchronise", "release", "serving"];
-/// Stages that remain once the two sides are connected.
-const POST_CONNECT_STAGES: &[&str] = &["synchronise", "release", "serving"];
+use crate::workflow::operation::Operation;
 
 /// Repair a split brain: keep one side, discard the changes of the other
 ///
@@ -91,12 +76,12 @@ pub fn run_split_brain_resolve(
     let discard = discarded_master_name(&cluster, args)?;
     let playbook = playbook::load_embedded_playbook("split-brain")?;
     let mut operation = Operation::new(context, &cluster)?;
-    let state = operation.lock_and_observe(
-        "split-brain resolve",
-        args.dry_run,
-        &cluster.names_with_role(NodeRole::Master),
-    )?;
-    cluster.masters().into_iter().try_for_each(|master| ensure_not_rolled_back(&state, master))?;
+
+    let masters = cluster.names_with_role(NodeRole::Master);
+    let state = operation.lock_and_observe("split-brain resolve", args.dry_run, &masters)?;
+    for master in cluster.masters() {
+        ensure_not_rolled_back(&state, master)?;
+    }
 
     let sides = probe_both_sides(&cluster, &mut operation.fleet).map_err(Error::nothing_changed)?;
     let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
@@ -104,23 +89,18 @@ pub fn run_split_brain_resolve(
     let discarded_index = usize::from(cluster.masters()[0].name == args.keep);
     let kept = &sides[1 - discarded_index];
     let discarded = &sides[discarded_index];
-    let options = RunOptions {
-        surviving_master: Some(args.keep.clone()),
-        operator: operation::operator_identity(),
-        ..RunOptions::default()
-    };
-    let mut resolution = SplitBrainResolution {
-        playbook,
-        options,
-        results: HostResults::new(),
-        copy: None,
-        image: None,
-    };
+    let mut resolution = SplitBrainResolution::new(playbook, &args.keep);
 
     match diagnosis.state {
         ReplicationDiagnosis::InSync | ReplicationDiagnosis::Resyncing => {
             ensure_not_sync_target(kept)?;
-            return resolution.finish_earlier_run(&mut operation, state, args, diagnosis.state);
+            return finish_earlier_run(
+                &mut operation,
+                &mut resolution,
+                state,
+                args,
+                diagnosis.state,
+            );
         }
         // If neither side has usable metadata, one must still be chosen before it can be repaired
         // or restored.
@@ -130,9 +110,8 @@ pub fn run_split_brain_resolve(
         }
         other => {
             print_sides(context, &cluster, &sides, &diagnosis);
-            return Err(Error::new(ErrorKind::Refused, other.description_and_fix().0)
-                .nothing_changed()
-                .hint(other.description_and_fix().1));
+            let (description, fix) = other.description_and_fix();
+            return Err(Error::new(ErrorKind::Refused, description).nothing_changed().hint(fix));
         }
     }
 
@@ -149,15 +128,15 @@ pub fn run_split_brain_resolve(
     resolution.options.side_rebuild = needs_full_copy.then_some(SideRebuild { backup: saved_as });
     backup::ensure_backup_space(&mut operation.fleet, discarded, saved_as)?;
 
-    let full_plan = resolution.plan_stages(&cluster, &state, &[])?;
-    ensure_no_refused_or_unknown_hosts(&operation, &[&full_plan])?;
+    let plan = resolution.plan_stages(&cluster, &state, &[])?;
+    ensure_no_refused_or_unknown_hosts(&operation, &[&plan])?;
     let loss = split_brain::describe_discarded_changes(
         diagnosis.exclusive_changes[discarded_index].as_ref(),
         diagnosis.common_version,
     );
     print_resolution_plan(
         &operation,
-        &full_plan,
+        &plan,
         kept,
         discarded,
         loss.as_deref(),
@@ -165,23 +144,63 @@ pub fn run_split_brain_resolve(
         saved_as,
     );
     if args.dry_run {
-        report::record_planned_steps(&operation.render_plan(&full_plan, false));
+        report::record_planned_steps(&operation.render_plan(&plan, false));
         return Ok(());
     }
 
+    confirm_discard(&mut operation, args, &discard, loss.as_deref())?;
+    operation.journal_start()?;
+    let outcome = resolution.save_and_discard(&mut operation, &state, &discard);
+    finish_resolution(&mut operation, &resolution, outcome)
+}
+
+/// Asks for confirmation. If changes are lost, the name of the discarded node must be typed too.
+fn confirm_discard(
+    operation: &mut Operation,
+    args: &SplitBrainResolveArgs,
+    discard: &str,
+    loss: Option<&str>,
+) -> Result<()> {
     operation.confirm(args.yes, &format!("keep {}, discard {discard}", args.keep))?;
     if let Some(loss) = loss {
         operation.confirm_by_typing(
-            &discard,
+            discard,
             args.discard.as_deref(),
             "--discard",
             &format!("{discard} loses: {loss}"),
         )?;
     }
+    Ok(())
+}
+
+/// Runs the stages that an earlier run left unfinished after the sides were connected, and
+/// reports the result. Does nothing if none remain.
+fn finish_earlier_run(
+    operation: &mut Operation,
+    resolution: &mut SplitBrainResolution,
+    state: ClusterState,
+    args: &SplitBrainResolveArgs,
+    sync_state: ReplicationDiagnosis,
+) -> Result<()> {
+    let plan = resolution.plan_stages(operation.cluster, &state, POST_CONNECT_STAGES)?;
+    if plan.is_empty() {
+        report::print_message(
+            "nothing to do: there is no split brain, both sides are connected and in sync",
+        );
+        return Ok(());
+    }
+
+    report::print_message(&format!(
+        "{}; doing the remaining steps of an earlier run",
+        sync_state.description_and_fix().0
+    ));
+    if args.dry_run {
+        return change::report_dry_run(operation, &plan, false);
+    }
 
     operation.journal_start()?;
-    let outcome = resolution.save_and_discard(&mut operation, &state, &discard);
-    resolution.finish_resolution(&mut operation, outcome)
+    let outcome = resolution.apply_stages(operation, &state, POST_CONNECT_STAGES);
+    finish_resolution(operation, resolution, outcome)
 }
 
 /// Returns the name of the master that `--keep` does not name. Returns an input error if `--keep`
@@ -287,307 +306,4 @@ fn print_resolution_plan(
         lines.push(format!("WARNING: it is recommended to keep {discard}: {}", diagnosis.reason));
     }
     report::print_message(&operation.masker.mask(&lines.join("\n")));
-}
-
-/// The state of a split-brain resolution while it runs.
-struct SplitBrainResolution {
-    playbook: Playbook,
-    options: RunOptions,
-    results: HostResults,
-    /// The saved files of the discarded side: `NODE:DIRECTORY`, the local directory, and their size
-    /// in bytes.
-    copy: Option<(String, PathBuf, u64)>,
-    /// The block image that was saved instead of a copy: `NODE:DIRECTORY`, and its size in bytes.
-    image: Option<(String, u64)>,
-}
-
-impl SplitBrainResolution {
-    /// Plans the given stages of the `split-brain` playbook, or all if `stages` is empty, for both
-    /// masters.
-    fn plan_stages(
-        &self,
-        cluster: &Cluster,
-        state: &ClusterState,
-        stages: &[&str],
-    ) -> Result<ClusterPlan> {
-        plan::build_plan(
-            &self.playbook,
-            cluster,
-            state,
-            &PlanScope::for_hosts(cluster.names_with_role(NodeRole::Master), stages),
-            &self.options,
-        )
-    }
-
-    /// Plans the given stages for `state` and runs them. Returns `false` if a host has stopped.
-    fn apply_stages(
-        &mut self,
-        operation: &mut Operation,
-        state: &ClusterState,
-        stages: &[&str],
-    ) -> Result<bool> {
-        let plan = self.plan_stages(operation.cluster, state, stages)?;
-        run::merge_results(&mut self.results, operation.run_plan(&plan));
-        Ok(run::all_succeeded(&self.results))
-    }
-
-    /// Saves the discarded side, secures that backup, and then discards its changes and resyncs it.
-    /// Rolls back if the backup fails. Returns whether every step succeeded.
-    fn save_and_discard(
-        &mut self,
-        operation: &mut Operation,
-        state: &ClusterState,
-        discarded_node: &str,
-    ) -> Result<bool> {
-        let mut succeeded = self.apply_stages(operation, state, SAVE_STAGES)?;
-        let (action, secured) = match side_backup_kind(&self.options) {
-            SideBackup::Files => (
-                "download the copy",
-                succeeded.then(|| self.download_copy(operation, discarded_node)),
-            ),
-            SideBackup::Image => (
-                "verify the image",
-                succeeded.then(|| self.locate_image(operation, discarded_node)),
-            ),
-        };
-
-        if let Some(Err(reason)) = secured {
-            let stopped = HostStop {
-                action: Some(action.to_owned()),
-                ..HostStop::in_stage("save", StopKind::Failed, reason)
-            };
-            self.results.entry(discarded_node.to_owned()).or_default().stopped = Some(stopped);
-            succeeded = false;
-        }
-
-        if !succeeded {
-            // Nothing is discarded yet, so the master that was serving can serve again.
-            self.roll_back(operation, state)?;
-            return Ok(false);
-        }
-
-        let state = operation.observe_hosts(&operation.cluster.names_with_role(NodeRole::Master));
-        self.apply_stages(operation, &state, DISCARD_STAGES)
-    }
-
-    /// Releases the hold that this run set, so that the master pair continues as before.
-    fn roll_back(&mut self, operation: &mut Operation, state: &ClusterState) -> Result<()> {
-        let plan = self.plan_stages(operation.cluster, state, SAVE_STAGES)?;
-        operation.monitor.print_note("nothing is discarded yet: rolling back");
-        for (node, undo_result) in operation.undo_plan(&plan, &self.results) {
-            self.results.entry(node).or_default().done.extend(undo_result.done);
-        }
-        Ok(())
-    }
-
-    /// Downloads the saved metadata of the discarded side from `node` to this machine, and records
-    /// both locations.
-    fn download_copy(
-        &mut self,
-        operation: &mut Operation,
-        node: &str,
-    ) -> std::result::Result<(), String> {
-        let interrupt = &operation.interrupt;
-        let monitor = &operation.monitor;
-        let cluster = &operation.cluster.name;
-        let downloaded = operation.fleet.with_slot(node, |slot| {
-            let transport =
-                slot.transport().ok_or_else(|| format!("{node}: the connection is lost"))?;
-            let saved = saved_copy::find_saved_copy(transport)?;
-            let local_dir = saved_copy::local_copy_directory(cluster, node, &saved)?;
-            monitor.print_note(&format!(
-                "{node}: downloading {} of its metadata to {}",
-                format::format_bytes(saved.total_bytes()),
-                local_dir.display()
-            ));
-
-            let check_interrupt = |_| {
-                if interrupt.is_requested() {
-                    Err("stopped by the operator".to_owned())
-                } else {
-                    Ok(())
-                }
-            };
-            saved_copy::download_saved_copy(transport, &saved, &local_dir, &mut {
-                check_interrupt
-            })?;
-            Ok((format!("{node}:{}", saved.dir), local_dir, saved.total_bytes()))
-        });
-        self.copy =
-            Some(downloaded.unwrap_or_else(|| Err(format!("{node}: it is not in the inventory")))?);
-        Ok(())
-    }
-
-    /// Has `node` verify the block image that it saved, and records its location. The image stays
-    /// on the node, because it may be as large as a disk.
-    fn locate_image(
-        &mut self,
-        operation: &mut Operation,
-        node: &str,
-    ) -> std::result::Result<(), String> {
-        let found = operation.fleet.with_slot(node, |slot| {
-            backup::find_saved_image(
-                slot.transport().ok_or_else(|| format!("{node}: the connection is lost"))?,
-            )
-        });
-        let saved = found.unwrap_or_else(|| Err(format!("{node}: it is not in the inventory")))?;
-        self.image = Some((format!("{node}:{}", saved.dir), saved.total_bytes()));
-        Ok(())
-    }
-
-    /// Runs the stages that an earlier run left unfinished after the sides were connected, and
-    /// reports the result. Does nothing if none remain.
-    fn finish_earlier_run(
-        &mut self,
-        operation: &mut Operation,
-        state: ClusterState,
-        args: &SplitBrainResolveArgs,
-        sync_state: ReplicationDiagnosis,
-    ) -> Result<()> {
-        let plan = self.plan_stages(operation.cluster, &state, POST_CONNECT_STAGES)?;
-        if plan.is_empty() {
-            report::print_message(
-                "nothing to do: there is no split brain, both sides are connected and in sync",
-            );
-            return Ok(());
-        }
-
-        report::print_message(&format!(
-            "{}; doing the remaining steps of an earlier run",
-            sync_state.description_and_fix().0
-        ));
-        if args.dry_run {
-            return change::report_dry_run(operation, &plan, false);
-        }
-
-        operation.journal_start()?;
-        let outcome = self.apply_stages(operation, &state, POST_CONNECT_STAGES);
-        self.finish_resolution(operation, outcome)
-    }
-
-    /// Records the end of the run, then verifies and reports it. `outcome` is whether every step
-    /// succeeded.
-    fn finish_resolution(&self, operation: &mut Operation, outcome: Result<bool>) -> Result<()> {
-        let record =
-            RunRecord::new(operation.run_result(run::all_succeeded(&self.results)), &self.results);
-        finish_run(operation, &record, |operation| self.verify_resolution(operation, outcome))
-    }
-
-    /// Prints where the discarded side is saved, also after an error. Then observes both sides
-    /// again and builds the report.
-    fn verify_resolution(
-        &self,
-        operation: &mut Operation,
-        outcome: Result<bool>,
-    ) -> Result<RunReport> {
-        let copy = self.copy.as_ref().map(|(there, here, bytes)| {
-            json!({
-                "node": there,
-                "here": here.display().to_string(),
-                "bytes": bytes,
-            })
-        });
-        if let Some((there, here, bytes)) = &self.copy {
-            report::print_message(&format!(
-                "the discarded side's metadata ({}) is saved:\n  {there}\n  {}",
-                format::format_bytes(*bytes),
-                here.display()
-            ));
-        }
-
-        let image =
-            self.image.as_ref().map(|(there, bytes)| json!({ "node": there, "bytes": bytes }));
-        if let Some((there, bytes)) = &self.image {
-            report::print_message(&format!(
-                "a block image of the discarded side's volume ({}) is saved:\n  {there}\n\
-                 `mfsctl docs block image` says how to get the metadata out of it",
-                format::format_bytes(*bytes)
-            ));
-        }
-
-        let went_well = outcome?;
-        let looked = probe_both_sides(operation.cluster, &mut operation.fleet);
-        let state = looked.as_ref().map_or(ReplicationDiagnosis::Unknown, |sides| {
-            diagnose_split_brain(&sides[0], &sides[1]).state
-        });
-        let stopped: Vec<String> = run::format_stop_reasons(&self.results)
-            .iter()
-            .map(|line| operation.masker.mask(line))
-            .collect();
-        let document = json!({
-            "run": operation.run_id,
-            "seconds": operation.elapsed_seconds(),
-            "state": state,
-            "copy": copy,
-            "image": image,
-            "stopped": stopped,
-        });
-        let diagnosis = self.resolution_verdict(operation, looked, state, went_well, &stopped);
-        Ok(RunReport { document: Some(document), text: Vec::new(), verdict: diagnosis })
-    }
-
-    /// Returns the closing line if every step succeeded and both sides are in sync, and otherwise
-    /// the error that says how to continue.
-    fn resolution_verdict(
-        &self,
-        operation: &Operation,
-        observed: Result<[VolumeSide; 2]>,
-        state: ReplicationDiagnosis,
-        steps_succeeded: bool,
-        stopped: &[String],
-    ) -> Result<Vec<String>> {
-        let with_stop_reasons = |text: String| {
-            operation.masker.mask(format!("{text}\n{}", stopped.join("\n")).trim_end())
-        };
-        let again = "run the same command again: completed steps are kept";
-        let sides = match observed {
-            Ok(sides) => sides,
-            Err(error) => {
-                return Err(Error::new(
-                    ErrorKind::Unknown,
-                    with_stop_reasons(format!("the result is not known: {}", error.message())),
-                )
-                .hint(format!("once both masters can be reached, {again}")));
-            }
-        };
-
-        if steps_succeeded && state == ReplicationDiagnosis::InSync {
-            let kept = self.options.surviving_master.as_deref().unwrap_or_default();
-            return Ok(vec![format!(
-                "healed: {kept} is kept, both sides are connected and in sync ({} s)",
-                operation.elapsed_seconds()
-            )]);
-        }
-
-        let error = match operation.interrupt.is_requested() {
-            true => Error::new(ErrorKind::Interrupted, "stopped by the operator").hint(again),
-            false => Error::new(
-                ErrorKind::Incomplete,
-                with_stop_reasons(format!("not finished: {}", state.description_and_fix().0)),
-            )
-            .hint(format!("fix what is shown above, then {again}")),
-        };
-        let files_not_saved = side_backup_kind(&self.options) == SideBackup::Files
-            && self.copy.is_none()
-            && state != ReplicationDiagnosis::InSync;
-        let error = match files_not_saved && !operation.interrupt.is_requested() {
-            true => error.hint(
-                "if files of the discarded side cannot be read, add `--image` to save its volume \
-                 as a block image",
-            ),
-            false => error,
-        };
-
-        match (
-            sides.iter().any(|s| s.listening && s.vip),
-            sides.iter().find(|s| !s.hold.is_empty()),
-        ) {
-            (false, Some(held)) => Err(error.hint(format!(
-                "no master is active, and automatic failover on {} is paused for up to an hour: \
-                 `mfsctl ha resume` lets the masters serve as before",
-                held.node
-            ))),
-            _ => Err(error),
-        }
-    }
 }
