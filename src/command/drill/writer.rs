@@ -24,22 +24,7 @@ const RECORDS_DIRECTORY: &str = ".mfsctl-drill";
 /// It prints `FROM TO NUMBER 1` for each record that was flushed and read back, with 0 instead of 1
 /// if that failed. The times are the node's uptime. The time of the first record includes the wait
 /// for the directory.
-const WRITE_SCRIPT: &str = r#"dir=$1 n=$2 end=$(($(date +%s) + $3))
-read -r from _ </proc/uptime
-mkdir -p "$dir" || exit 1
-[ "$n" -gt 0 ] || rm -f "$dir"/records*
-while :; do
-  n=$((n + 1)) said=0
-  if echo "$n" | dd of="$dir/records" oflag=append conv=notrunc,fsync 2>/dev/null; then
-    [ "$(tail -n 1 "$dir/records")" != "$n" ] || said=1
-  fi
-  read -r to _ </proc/uptime
-  echo "$from $to $n $said"
-  [ "$(date +%s)" -lt "$end" ] || break
-  sleep 0.1
-  read -r from _ </proc/uptime
-done
-"#;
+const WRITE_SCRIPT: &str = include_str!("writer.sh");
 /// Shell script that prints the records in a directory, and fails if they cannot be read. An empty
 /// directory means lost records, not a read error.
 const READ_BACK_SCRIPT: &str = r#"names=$(ls -A "$1") || exit
