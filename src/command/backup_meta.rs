@@ -44,7 +44,12 @@ pub struct BackupMetaArgs {
     pub from: Option<String>,
     /// Keep only this cluster's newest N backups (the newest good one and the newest verified one
     /// are always kept)
-    #[arg(long, value_name = "N", conflicts_with = "verify", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with = "verify",
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     pub keep: Option<u32>,
     /// Verify this backup with a test restore in a scratch directory
     #[arg(long, value_name = "BACKUP", conflicts_with = "to")]

@@ -51,7 +51,12 @@ use crate::report::{self, table};
 #[command(verbatim_doc_comment)]
 pub struct DoctorArgs {
     /// Check only for performance problems
-    #[arg(value_enum, value_name = "slow", conflicts_with_all = ["explain", "list", "fix"], hide_possible_values = true)]
+    #[arg(
+        value_enum,
+        value_name = "slow",
+        conflicts_with_all = ["explain", "list", "fix"],
+        hide_possible_values = true
+    )]
     pub about: Option<DoctorTopic>,
     /// Explain a finding, check, stage or step; needs no cluster
     #[arg(long, value_name = "ID", conflicts_with_all = ["list", "fix"])]

@@ -37,7 +37,12 @@ pub struct ExporterArgs {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9426")]
     pub listen: SocketAddr,
     /// Seconds from the start of one collection to the next
-    #[arg(long, value_name = "S", default_value_t = 60, value_parser = clap::value_parser!(u32).range(5..=3600))]
+    #[arg(
+        long,
+        value_name = "S",
+        default_value_t = 60,
+        value_parser = clap::value_parser!(u32).range(5..=3600)
+    )]
     pub interval: u32,
 }
 

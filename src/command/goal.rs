@@ -8,9 +8,10 @@ mod create;
 mod wait;
 
 use moosefs::protocol::files::{
-    DirStats, FilesError, MasterStatus, NewStorageClass, SettingCount, StoragePolicy,
+    DirStats, FileSystemSession, FilesError, MasterStatus, NewStorageClass, SettingCount,
+    StoragePolicy,
 };
-use moosefs::protocol::{ReleaseVersion, StorageClass};
+use moosefs::protocol::{MasterReport, ReleaseVersion, StorageClass};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -242,44 +243,9 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
     let accepted = parse_accepted_checks(&args.accept, &[classes::STORAGE_CLASSES_CHECK])?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (request, master_report, sums, before) =
+    let GoalSurvey { request, master_report, sums, current_classes } =
         files::with_operation_session(&mut operation, RequiredAccess::Write, |files| {
-            let entries = files::lookup_paths(files, &paths)?;
-            let directory = paths
-                .iter()
-                .zip(&entries)
-                .find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_directory());
-            if let Some((directory, _)) = directory {
-                return Err(Error::input(format!(
-                    "{}: only new files get the goal of a directory",
-                    path::display_path(directory)
-                ))
-                .nothing_changed()
-                .hint(
-                    "add --recursive to change its files and wait for them, or leave out --wait",
-                ));
-            }
-
-            let master_report = files.query_master_report()?;
-            let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
-            let request = resolve_goal(&args.goal, master_report.version, classes)?;
-            let mut sums = DirStats::default();
-            let mut before = Vec::new();
-            for (path, entry) in paths
-                .iter()
-                .zip(&entries)
-                .filter(|(_, e)| args.targets.recursive || !e.attr.is_directory())
-            {
-                let stats =
-                    files.query_stats(entry.inode).map_err(|e| error_with_entry(path, entry, e))?;
-                sums.size = sums.size.saturating_add(stats.size);
-                sums.real_size = sums.real_size.saturating_add(stats.real_size);
-                let settings = files
-                    .query_policies(entry.inode, args.targets.recursive)
-                    .map_err(|e| error_with_entry(path, entry, e))?;
-                before.extend(classes_in_use(settings, classes));
-            }
-            Ok((request, master_report, sums, before))
+            survey_goal_change(files, args, &paths)
         })?;
 
     let servers = &master_report.chunkservers;
@@ -288,43 +254,14 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
     let mut losses = if is_number {
         Vec::new()
     } else {
-        copy_loss::losses_from_class_change(&before, &request.class, servers)
+        copy_loss::losses_from_class_change(&current_classes, &request.class, servers)
     };
     losses.extend(
         copy_loss::loss_from_class_labels(&request.class, servers).filter(|_| losses.is_empty()),
     );
     ensure_passed_or_accepted(&classes::check_no_copy_loss(&losses), &accepted)?;
 
-    let fit = request.class.keep_on.fit(request.class.modes[0], servers);
-    let copies = fit.required;
-    if fit.placed < copies {
-        let message =
-            format!("{copies} replicas are requested, but only {} can be created", fit.placed);
-        if args.wait {
-            return Err(Error::new(
-                ErrorKind::Refused,
-                format!("{message}: there is nothing to wait for"),
-            )
-            .nothing_changed()
-            .hint(
-                "without --wait the goal is set now, and the replicas are created when there are \
-                 more chunkservers",
-            ));
-        }
-
-        report::print_message(&format!(
-            "warning: {message}: each chunk gets {} until there are more chunkservers",
-            fit.placed
-        ));
-    }
-
-    if copies == 1 {
-        report::print_message(
-            "warning: with one replica, these files are lost if a disk fails, and cannot be read \
-             while their chunkserver is offline",
-        );
-    }
-
+    let copies = check_replica_placement(&request.class, &master_report, args.wait)?;
     let extra_bytes = sums.size.saturating_mul(u64::from(copies)).saturating_sub(sums.real_size);
     if extra_bytes > 0 {
         report::print_message(&format_space_forecast(
@@ -356,11 +293,100 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
         ));
         files.set_policy(entry.inode, &request.policy, recursive)
     })?;
+
     if args.wait {
         wait::wait_for_copies(&mut operation, &paths, min_copies(&request.class))
     } else {
         Ok(())
     }
+}
+
+/// What the master reports before a goal is changed.
+struct GoalSurvey {
+    request: GoalRequest,
+    master_report: MasterReport,
+    /// The total sizes of the affected files.
+    sums: DirStats,
+    current_classes: Vec<StorageClass>,
+}
+
+/// Resolves the goal, and queries the sizes and storage classes of the files that would get it.
+fn survey_goal_change(
+    files: &mut FileSystemSession,
+    args: &GoalSetArgs,
+    paths: &[Vec<u8>],
+) -> Result<GoalSurvey> {
+    let entries = files::lookup_paths(files, paths)?;
+    let directory = paths
+        .iter()
+        .zip(&entries)
+        .find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_directory());
+    if let Some((directory, _)) = directory {
+        return Err(Error::input(format!(
+            "{}: only new files get the goal of a directory",
+            path::display_path(directory)
+        ))
+        .nothing_changed()
+        .hint("add --recursive to change its files and wait for them, or leave out --wait"));
+    }
+
+    let master_report = files.query_master_report()?;
+    let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
+    let request = resolve_goal(&args.goal, master_report.version, classes)?;
+
+    let mut sums = DirStats::default();
+    let mut current_classes = Vec::new();
+    for (path, entry) in
+        paths.iter().zip(&entries).filter(|(_, e)| args.targets.recursive || !e.attr.is_directory())
+    {
+        let stats = files.query_stats(entry.inode).map_err(|e| error_with_entry(path, entry, e))?;
+        sums.size = sums.size.saturating_add(stats.size);
+        sums.real_size = sums.real_size.saturating_add(stats.real_size);
+        let settings = files
+            .query_policies(entry.inode, args.targets.recursive)
+            .map_err(|e| error_with_entry(path, entry, e))?;
+        current_classes.extend(classes_in_use(settings, classes));
+    }
+    Ok(GoalSurvey { request, master_report, sums, current_classes })
+}
+
+/// Returns the number of replicas that `class` requires, and warns if that is one or more than can
+/// be placed. With `will_wait`, replicas that cannot be placed are a refusal.
+fn check_replica_placement(
+    class: &StorageClass,
+    master_report: &MasterReport,
+    will_wait: bool,
+) -> Result<u8> {
+    let fit = class.keep_on.fit(class.modes[0], &master_report.chunkservers);
+    let copies = fit.required;
+    if fit.placed < copies {
+        let message =
+            format!("{copies} replicas are requested, but only {} can be created", fit.placed);
+        if will_wait {
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("{message}: there is nothing to wait for"),
+            )
+            .nothing_changed()
+            .hint(
+                "without --wait the goal is set now, and the replicas are created when there are \
+                 more chunkservers",
+            ));
+        }
+
+        report::print_message(&format!(
+            "warning: {message}: each chunk gets {} until there are more chunkservers",
+            fit.placed
+        ));
+    }
+
+    if copies == 1 {
+        report::print_message(
+            "warning: with one replica, these files are lost if a disk fails, and cannot be read \
+             while their chunkserver is offline",
+        );
+    }
+    Ok(copies)
 }
 
 /// Describes how much more space the copies need, as a warning if that exceeds `free`.

@@ -34,13 +34,32 @@ const OPTIONS_HEADING: &str = "Lab options";
 #[command(verbatim_doc_comment)]
 pub struct LabArgs {
     /// Name of the lab; several can run at once
-    #[arg(long, global = true, env = "MFSCTL_LAB", default_value = "lab", value_name = "NAME", help_heading = OPTIONS_HEADING)]
+    #[arg(
+        long,
+        global = true,
+        env = "MFSCTL_LAB",
+        default_value = "lab",
+        value_name = "NAME",
+        help_heading = OPTIONS_HEADING
+    )]
     name: String,
     /// Cache for kernel, image and packages [default: /var/cache/mfsctl]
-    #[arg(long, global = true, env = "MFSCTL_LAB_CACHE", value_name = "DIR", help_heading = OPTIONS_HEADING)]
+    #[arg(
+        long,
+        global = true,
+        env = "MFSCTL_LAB_CACHE",
+        value_name = "DIR",
+        help_heading = OPTIONS_HEADING
+    )]
     cache: Option<PathBuf>,
     /// Directory for the disks, keys and state of labs [default: /var/lib/mfsctl/lab]
-    #[arg(long, global = true, env = "MFSCTL_LAB_STATE", value_name = "DIR", help_heading = OPTIONS_HEADING)]
+    #[arg(
+        long,
+        global = true,
+        env = "MFSCTL_LAB_STATE",
+        value_name = "DIR",
+        help_heading = OPTIONS_HEADING
+    )]
     state: Option<PathBuf>,
     /// What to do.
     #[command(subcommand)]

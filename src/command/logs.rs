@@ -69,7 +69,12 @@ pub struct LogsArgs {
     pub unit: Vec<String>,
     /// The last N lines of each node [default: 200; 10000 with --since or --until; 10 with
     /// --follow]
-    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(
+        short = 'n',
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000)
+    )]
     pub lines: Option<u32>,
 }
 

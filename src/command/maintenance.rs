@@ -80,10 +80,20 @@ pub struct MaintenanceOnArgs {
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
     /// How long: 90s, 30m, 2h; from one minute to one day
-    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = parse_duration_arg)]
+    #[arg(
+        long = "for",
+        default_value = "30m",
+        value_name = "TIME",
+        value_parser = parse_duration_arg
+    )]
     time: Duration,
     /// Reason, shown in the status
-    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = crate::cli::ReasonParser)]
+    #[arg(
+        long,
+        default_value = "maintenance",
+        value_name = "TEXT",
+        value_parser = crate::cli::ReasonParser
+    )]
     reason: String,
     /// Even if another chunkserver is offline or in maintenance: chunks with two replicas may be
     /// unreadable

@@ -90,7 +90,10 @@ pub struct RebootArgs {
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     /// Discard the progress of an unfinished run, and reboot nothing
-    #[arg(long, conflicts_with_all = ["nodes", "before", "after", "if_needed", "accept", "dry_run"])]
+    #[arg(
+        long,
+        conflicts_with_all = ["nodes", "before", "after", "if_needed", "accept", "dry_run"]
+    )]
     forget: bool,
 }
 

@@ -49,7 +49,12 @@ pub struct StopArgs {
     #[arg(long)]
     pub lazy: bool,
     /// Reason, shown in the status
-    #[arg(long, value_name = "TEXT", default_value = "planned stop", value_parser = crate::cli::ReasonParser)]
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "planned stop",
+        value_parser = crate::cli::ReasonParser
+    )]
     pub reason: String,
     /// Stop even if it is unsafe: repeat the name of the target
     #[arg(long = "unsafe", value_name = "NAME")]

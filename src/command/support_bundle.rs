@@ -39,7 +39,12 @@ pub struct SupportBundleArgs {
     #[arg(long, value_name = "WHEN", default_value = "24h")]
     pub since: String,
     /// The last N log lines of each node
-    #[arg(long, value_name = "N", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 5000,
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000)
+    )]
     pub lines: u32,
 }
 

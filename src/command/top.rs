@@ -42,10 +42,20 @@ pub struct TopArgs {
     #[arg(long)]
     pub once: bool,
     /// Seconds between refreshes
-    #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=60))]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 3,
+        value_parser = clap::value_parser!(u16).range(1..=60)
+    )]
     pub interval: u16,
     /// With --once: sort by this column in the tables that have it
-    #[arg(long, requires = "once", value_name = "COLUMN", value_parser = PossibleValuesParser::new(top::sortable_column_names()))]
+    #[arg(
+        long,
+        requires = "once",
+        value_name = "COLUMN",
+        value_parser = PossibleValuesParser::new(top::sortable_column_names())
+    )]
     pub sort: Option<String>,
     /// Aggregate the clients by tenant
     #[arg(long, value_enum, value_name = "WHAT")]

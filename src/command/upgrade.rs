@@ -18,8 +18,10 @@ use crate::cli::time_args::parse_duration_arg;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::release::{self, ReleaseFacts};
+use crate::health::preflight::CheckResult;
 use crate::health::upgrade::{self, UpgradePart};
 use crate::inventory::model::Cluster;
+use crate::playbook::plan::ClusterPlan;
 use crate::playbook::{self, Playbook};
 use crate::report;
 use crate::workflow::change::ensure_preflight_passed;
@@ -98,7 +100,12 @@ pub struct UpgradeArgs {
     #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_duration_arg)]
     stop_within: Duration,
     /// Time until a chunkserver's maintenance expires, if the upgrade does not finish
-    #[arg(long = "for", default_value = "1h", value_name = "TIME", value_parser = parse_duration_arg)]
+    #[arg(
+        long = "for",
+        default_value = "1h",
+        value_name = "TIME",
+        value_parser = parse_duration_arg
+    )]
     time: Duration,
     /// Directory for the backup of the metadata [default: mfsctl's state directory]
     #[arg(long, value_name = "DIR")]
@@ -290,24 +297,7 @@ fn check_and_confirm_upgrade<'a>(
     parts: &[UpgradePart],
 ) -> Result<Vec<RoleUpgrade>> {
     let mut operation = Operation::new(context, cluster)?;
-    let lock = (!args.dry_run).then_some("upgrade");
-    let mut state = UpgradeState::observe(&mut operation, lock, true)?;
-    if parts.contains(&UpgradePart::Chunkservers) && !args.dry_run {
-        let role_upgrade = state.remaining_upgrade(
-            cluster,
-            UpgradePart::Chunkservers,
-            args.to.as_deref(),
-            args.stop_within,
-        )?;
-        if chunkservers::settle_after_interrupted_upgrade(
-            &mut operation,
-            &state,
-            &role_upgrade,
-            args.wait,
-        ) {
-            state = UpgradeState::observe(&mut operation, None, false)?;
-        }
-    }
+    let state = observe_settled_cluster(&mut operation, args, parts)?;
 
     let mut role_upgrades = Vec::new();
     let mut required_checks = Vec::new();
@@ -325,7 +315,6 @@ fn check_and_confirm_upgrade<'a>(
             |_| true,
         )?;
 
-        let title = format!("Preflight checks of the {}", part.as_str());
         if context.is_json() {
             let plan = report::plan::plan_json(&plan, false, &operation.masker);
             documents.push(json!({
@@ -336,22 +325,7 @@ fn check_and_confirm_upgrade<'a>(
                 "plan": plan,
             }));
         } else {
-            let text = report::preflight::render_preflight_results(
-                &title,
-                &preflight,
-                context.global.verbose > 0,
-                context.color,
-            );
-            if args.dry_run {
-                report::print_data(&text)
-            } else {
-                report::print_message(text.trim_end())
-            }
-        }
-
-        if args.dry_run && !context.is_json() {
-            report::print_data(&format!("{}: {}", part.as_str(), role_upgrade.summary()));
-            report::print_data(&operation.render_plan(&plan, false));
+            print_role_preview(&operation, args, &role_upgrade, &preflight, &plan);
         }
 
         // The checks of a role with nothing left to upgrade do not matter.
@@ -374,31 +348,14 @@ fn check_and_confirm_upgrade<'a>(
     }
 
     ensure_preflight_passed(&operation, &required_checks, &[])?;
-    if args.to.is_none() && role_upgrades.iter().all(RoleUpgrade::is_done) {
-        for (name, releases) in &state.releases {
-            if let Some(reason) = releases.as_ref().ok().and_then(ReleaseFacts::refresh_error) {
-                report::print_message(&format!(
-                    "{name} may not know the newest version, because its repositories could not be \
-                     read: {reason}"
-                ));
-            }
-        }
-
-        if let Some((newest, names)) = parts
-            .last()
-            .and_then(|last| upgrade::nodes_without_newest_release(cluster, *last, &state.releases))
-        {
-            let names = names.join(", ");
-            report::print_message(&format!(
-                "MooseFS {newest} is not in the repositories of {names}: an upgrade without --to \
-                 waits for them"
-            ));
-        }
+    let is_done = role_upgrades.iter().all(RoleUpgrade::is_done);
+    if args.to.is_none() && is_done {
+        print_repository_notes(cluster, &state, parts);
     }
-
-    if args.dry_run || role_upgrades.iter().all(RoleUpgrade::is_done) {
+    if args.dry_run || is_done {
         return Ok(role_upgrades);
     }
+
     let mut lines: Vec<String> = role_upgrades
         .iter()
         .filter(|w| !w.is_done())
@@ -407,6 +364,85 @@ fn check_and_confirm_upgrade<'a>(
     lines.extend(irreversible_warning);
     operation.confirm(args.yes, &lines.join("\n"))?;
     Ok(role_upgrades)
+}
+
+/// Observes the cluster. Unless this is a dry run, it takes the operator lock and lets the
+/// chunkservers settle after an interrupted upgrade.
+fn observe_settled_cluster(
+    operation: &mut Operation,
+    args: &UpgradeArgs,
+    parts: &[UpgradePart],
+) -> Result<UpgradeState> {
+    let lock = (!args.dry_run).then_some("upgrade");
+    let mut state = UpgradeState::observe(operation, lock, true)?;
+
+    if parts.contains(&UpgradePart::Chunkservers) && !args.dry_run {
+        let role_upgrade = state.remaining_upgrade(
+            operation.cluster,
+            UpgradePart::Chunkservers,
+            args.to.as_deref(),
+            args.stop_within,
+        )?;
+        if chunkservers::settle_after_interrupted_upgrade(
+            operation,
+            &state,
+            &role_upgrade,
+            args.wait,
+        ) {
+            state = UpgradeState::observe(operation, None, false)?;
+        }
+    }
+    Ok(state)
+}
+
+/// Prints the preflight results of one role as text, and in a dry run also its summary and plan.
+fn print_role_preview(
+    operation: &Operation,
+    args: &UpgradeArgs,
+    role_upgrade: &RoleUpgrade,
+    preflight: &[CheckResult],
+    plan: &ClusterPlan,
+) {
+    let context = operation.context;
+    let part = role_upgrade.part;
+    let title = format!("Preflight checks of the {}", part.as_str());
+    let text = report::preflight::render_preflight_results(
+        &title,
+        preflight,
+        context.global.verbose > 0,
+        context.color,
+    );
+
+    if args.dry_run {
+        report::print_data(&text);
+        report::print_data(&format!("{}: {}", part.as_str(), role_upgrade.summary()));
+        report::print_data(&operation.render_plan(plan, false));
+    } else {
+        report::print_message(text.trim_end());
+    }
+}
+
+/// Explains why nothing is left to upgrade although a newer release may exist.
+fn print_repository_notes(cluster: &Cluster, state: &UpgradeState, parts: &[UpgradePart]) {
+    for (name, releases) in &state.releases {
+        if let Some(reason) = releases.as_ref().ok().and_then(ReleaseFacts::refresh_error) {
+            report::print_message(&format!(
+                "{name} may not know the newest version, because its repositories could not be \
+                 read: {reason}"
+            ));
+        }
+    }
+
+    if let Some((newest, names)) = parts
+        .last()
+        .and_then(|last| upgrade::nodes_without_newest_release(cluster, *last, &state.releases))
+    {
+        let names = names.join(", ");
+        report::print_message(&format!(
+            "MooseFS {newest} is not in the repositories of {names}: an upgrade without --to waits \
+             for them"
+        ));
+    }
 }
 
 /// Returns the built-in `upgrade` playbook, or the site's `upgrade.yaml` from `dir`, which must

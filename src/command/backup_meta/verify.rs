@@ -285,28 +285,66 @@ pub fn restore_in_scratch_directory(
     memory_per_byte: f64,
     progress: &mut dyn FnMut(&str, f64) -> std::result::Result<(), String>,
 ) -> Result<String> {
-    let attempt_failed = |e: &dyn ToString| Error::failed(e.to_string());
-    let contents = archive::read_metadata_directory(backup).map_err(|e| attempt_failed(&e))?;
+    let contents = archive::read_metadata_directory(backup).map_err(attempt_failed)?;
     let total: u64 = contents.files.iter().map(|f| f.size).sum();
     let base = contents.file(&manifest.base).map_or(0, |f| f.size);
-    program::ensure_node_program(transport).map_err(|e| attempt_failed(&e))?;
+    program::ensure_node_program(transport).map_err(attempt_failed)?;
 
-    let line = transport
-        .start_held_command(&CommandRequest::new([
-            "sh",
-            "-c",
-            SCRATCH_SCRIPT,
-            "mfsctl-scratch",
-            SCRATCH_PARENT,
-        ]))
-        .map_err(|e| attempt_failed(&e))?;
-
+    let hold_scratch =
+        CommandRequest::new(["sh", "-c", SCRATCH_SCRIPT, "mfsctl-scratch", SCRATCH_PARENT]);
+    let line = transport.start_held_command(&hold_scratch).map_err(attempt_failed)?;
     let fields: Vec<&str> = line.split(' ').collect();
     let [scratch, free_bytes, free_memory] = fields[..] else {
         return Err(Error::failed(format!("no scratch directory: {line}")));
     };
+    ensure_space_and_memory(free_bytes, free_memory, total, base, memory_per_byte)?;
 
-    let number = |text: &str| text.parse::<u64>().map_err(|e| attempt_failed(&e));
+    let mut bytes_sent = 0;
+    for file in &contents.files {
+        let mut source = File::open(backup.join(&file.name)).map_err(attempt_failed)?;
+        transfer::upload_file(
+            transport,
+            &mut source,
+            &format!("{scratch}/data/{}", file.name),
+            &mut |sent| {
+                bytes_sent += sent;
+                progress("copying the backup", bytes_sent as f64 / total.max(1) as f64)
+            },
+        )
+        .map_err(attempt_failed)?;
+    }
+    verify_uploaded_files(transport, backup, scratch, |name| contents.file(name).is_some())?;
+
+    progress("restoring", 1.0).map_err(Error::failed)?;
+    let timeout = TEST_RESTORE_TIMEOUT_SECONDS.to_string();
+    let restore = CommandRequest::new(metadata_command(&["verify", scratch, &timeout]))
+        .with_timeout(RESTORE_TIMEOUT);
+    let output = transport.run(&restore).map_err(attempt_failed)?;
+
+    // The scratch script also removes the directory when the connection ends, but this frees the
+    // space sooner.
+    let _ = transport.run(&CommandRequest::new(["rm", "-rf", "--", scratch]));
+    if !output.success() {
+        return Err(Error::failed(output.stderr_text().trim().to_owned()));
+    }
+    check_restore_output(&output.stdout_text(), manifest)
+}
+
+/// Wraps an error that kept the test restore from running.
+fn attempt_failed(error: impl ToString) -> Error {
+    Error::failed(error.to_string())
+}
+
+/// Fails unless the free space and memory, as the scratch script printed them, are enough for a
+/// backup of `total` bytes whose metadata file has `base` bytes.
+fn ensure_space_and_memory(
+    free_bytes: &str,
+    free_memory: &str,
+    total: u64,
+    base: u64,
+    memory_per_byte: f64,
+) -> Result<()> {
+    let number = |text: &str| text.parse::<u64>().map_err(attempt_failed);
     // The restored metadata is another file about as large as the first, and a little more.
     let needed = total.saturating_add(base.saturating_mul(2)).saturating_add(64 << 20);
     if number(free_bytes)? < needed {
@@ -321,27 +359,19 @@ pub fn restore_in_scratch_directory(
             "{free_memory} bytes of memory are free, {needed_memory} are needed"
         )));
     }
+    Ok(())
+}
 
-    let mut bytes_sent = 0;
-    for file in &contents.files {
-        let mut source = File::open(backup.join(&file.name)).map_err(|e| attempt_failed(&e))?;
-        transfer::upload_file(
-            transport,
-            &mut source,
-            &format!("{scratch}/data/{}", file.name),
-            &mut |sent| {
-                bytes_sent += sent;
-                progress("copying the backup", bytes_sent as f64 / total.max(1) as f64)
-            },
-        )
-        .map_err(|e| attempt_failed(&e))?;
-    }
-
-    // Make sure that the files on the node are the ones that were checked here.
-    let checksums = std::fs::read_to_string(backup.join(archive::CHECKSUMS_FILE))
-        .map_err(|e| attempt_failed(&e))?;
-    let is_copied =
-        |line: &&str| line.split_once("  ").is_some_and(|(_, name)| contents.file(name).is_some());
+/// Makes sure that the files on the node are the ones that were checked here.
+fn verify_uploaded_files(
+    transport: &mut dyn Transport,
+    backup: &Path,
+    scratch: &str,
+    is_uploaded: impl Fn(&str) -> bool,
+) -> Result<()> {
+    let checksums =
+        std::fs::read_to_string(backup.join(archive::CHECKSUMS_FILE)).map_err(attempt_failed)?;
+    let is_copied = |line: &&str| line.split_once("  ").is_some_and(|(_, name)| is_uploaded(name));
     let check = CommandRequest {
         stdin: checksums
             .lines()
@@ -359,33 +389,14 @@ pub fn restore_in_scratch_directory(
         .with_timeout(RESTORE_TIMEOUT)
     };
 
-    let checked = transport.run(&check).map_err(|e| attempt_failed(&e))?;
+    let checked = transport.run(&check).map_err(attempt_failed)?;
     if !checked.success() {
         return Err(Error::failed(format!(
             "the copy is incomplete or damaged: {}",
             checked.stderr_text().trim()
         )));
     }
-
-    progress("restoring", 1.0).map_err(Error::failed)?;
-    let output = transport
-        .run(
-            &CommandRequest::new(metadata_command(&[
-                "verify",
-                scratch,
-                &TEST_RESTORE_TIMEOUT_SECONDS.to_string(),
-            ]))
-            .with_timeout(RESTORE_TIMEOUT),
-        )
-        .map_err(|e| attempt_failed(&e))?;
-
-    // The scratch script also removes the directory when the connection ends, but this frees the
-    // space sooner.
-    let _ = transport.run(&CommandRequest::new(["rm", "-rf", "--", scratch]));
-    if !output.success() {
-        return Err(Error::failed(output.stderr_text().trim().to_owned()));
-    }
-    check_restore_output(&output.stdout_text(), manifest)
+    Ok(())
 }
 
 /// Evaluates the output of a test restore, and returns the version of mfsmaster. The error is a

@@ -52,10 +52,20 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 #[command(verbatim_doc_comment)]
 pub struct HaHoldArgs {
     /// How long: 90s, 30m, 1h; from one minute to one hour
-    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = parse_hold_duration)]
+    #[arg(
+        long = "for",
+        default_value = "30m",
+        value_name = "TIME",
+        value_parser = parse_hold_duration
+    )]
     pub time: Duration,
     /// Reason, shown in the status
-    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = crate::cli::ReasonParser)]
+    #[arg(
+        long,
+        default_value = "maintenance",
+        value_name = "TEXT",
+        value_parser = crate::cli::ReasonParser
+    )]
     pub reason: String,
     /// Only this master; the other one may still take over
     #[arg(long, value_name = "NODE")]

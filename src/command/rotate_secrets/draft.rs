@@ -88,44 +88,8 @@ impl SecretRotationDraft {
         let old = context.load_inventory(false)?;
         let (_, text) = inventory_file::read_inventory_for_edit(context)?;
         let (path, overlays) = context.resolve_inventory()?;
-        let tenant_passwords: BTreeSet<&str> = old
-            .secrets
-            .iter()
-            .filter(|p| p.kind == Some(SecretKind::TenantPassword))
-            .map(|p| p.value.expose())
-            .collect();
+        let new = generate_replacements(&old, groups, are_required)?;
 
-        let mut new: BTreeMap<usize, Secret> = BTreeMap::new();
-        for group in groups {
-            // A password appears at an export and at the mounts that use it, and all of them get
-            // the same replacement.
-            let mut replacements: BTreeMap<&str, Secret> = BTreeMap::new();
-            let places = old
-                .secrets
-                .iter()
-                .enumerate()
-                .filter(|(_, location)| group.includes(location, &tenant_passwords));
-            new.extend(places.map(|(index, location)| {
-                (
-                    index,
-                    replacements
-                        .entry(location.value.expose())
-                        .or_insert_with(|| Secret::new(group.generate_secret()))
-                        .clone(),
-                )
-            }));
-            if are_required && replacements.is_empty() {
-                return Err(Error::input(format!(
-                    "{}: the inventory has no such secret",
-                    group.cli_name()
-                ))
-                .hint("omit it from the command"));
-            }
-        }
-
-        if new.is_empty() {
-            return Err(Error::input("the inventory has no such secret"));
-        }
         let before = text.clone();
         let mut editor = SecretEditor {
             inventory_dir: path.parent().unwrap_or(Path::new("")),
@@ -160,6 +124,7 @@ impl SecretRotationDraft {
         let loaded = inventory::load_inventory_text(&path, text.clone(), &options)
             .map_err(|all| inventory_error(&all))?;
         verify_only_selected_secrets_changed(&old, &loaded, &new)?;
+
         let count = new.values().map(Secret::expose).collect::<BTreeSet<_>>().len();
         let mut file_texts: Vec<(PathBuf, String)> = files
             .into_iter()
@@ -224,6 +189,52 @@ impl SecretRotationDraft {
         ));
         Ok(())
     }
+}
+
+/// Generates a new value for each secret in `groups`, keyed by its index in `old.secrets`. Fails if
+/// there is no such secret or, with `are_required`, if any group has none.
+fn generate_replacements(
+    old: &LoadedInventory,
+    groups: &BTreeSet<SecretGroup>,
+    are_required: bool,
+) -> Result<BTreeMap<usize, Secret>> {
+    let tenant_passwords: BTreeSet<&str> = old
+        .secrets
+        .iter()
+        .filter(|p| p.kind == Some(SecretKind::TenantPassword))
+        .map(|p| p.value.expose())
+        .collect();
+
+    let mut new: BTreeMap<usize, Secret> = BTreeMap::new();
+    for group in groups {
+        // A password appears at an export and at the mounts that use it, and all of them get
+        // the same replacement.
+        let mut replacements: BTreeMap<&str, Secret> = BTreeMap::new();
+        let places = old
+            .secrets
+            .iter()
+            .enumerate()
+            .filter(|(_, location)| group.includes(location, &tenant_passwords));
+        for (index, location) in places {
+            let replacement = replacements
+                .entry(location.value.expose())
+                .or_insert_with(|| Secret::new(group.generate_secret()));
+            new.insert(index, replacement.clone());
+        }
+
+        if are_required && replacements.is_empty() {
+            return Err(Error::input(format!(
+                "{}: the inventory has no such secret",
+                group.cli_name()
+            ))
+            .hint("omit it from the command"));
+        }
+    }
+
+    if new.is_empty() {
+        return Err(Error::input("the inventory has no such secret"));
+    }
+    Ok(new)
 }
 
 /// The inventory's text and its secret files while new secrets are substituted in memory.

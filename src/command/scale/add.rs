@@ -69,54 +69,15 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         request.change.dry_run,
     )?;
 
-    let leave = DepartureRequest {
-        node: node.name.clone(),
-        disk: request.disk.map(str::to_owned),
-        target_stage: None,
-    };
-    let departure = step::facts_of(&observed.state, &node.name)
-        .map(departure::recorded_departures)
-        .unwrap_or_default();
-    let cancels_removal = departure.stage(request.disk).is_some();
-
-    if request.disk.is_some() && departure.stage(None).is_some() {
-        return Err(Error::refused(format!(
-            "{} and all its disks are being removed, or have been removed",
-            node.name
-        ))
-        .hint(format!("to keep it: `mfsctl node add {}`", node.name)));
-    }
-
-    let mut options = RunOptions::default();
-    if let (true, Some(Ok(facts))) = (cancels_removal, observed.state.get_mut(&node.name)) {
-        let has_left = |path: &str| {
-            request.disk.is_none_or(|disk| is_same_mount_point(disk, path))
-                && departure.stage(request.disk) == Some(departure::DepartureStage::Left)
-        };
-        options.overwrite =
-            chunk_mounts::overwrite_entries_for_readded_disks(node, facts, has_left);
-        departure::apply_request_to_facts(facts, &leave);
-    }
-
+    let (removal_to_cancel, options) =
+        assume_removal_cancelled(request, node, &mut observed.state)?;
+    let cancels_removal = removal_to_cancel.is_some();
     let scopes = provisioning_scopes(&cluster, request);
     let planned = |scope: &PlanScope| {
         plan::build_plan(&provision, &cluster, &observed.state, scope, &options)
     };
     let plans = scopes.iter().map(planned).collect::<Result<Vec<ClusterPlan>>>()?;
-    let all: Vec<&ClusterPlan> = plans.iter().collect();
-    ensure_no_downgrade(&operation, &observed.state, &all)?;
-    ensure_no_copy_loss(&mut operation, &observed.state, &all, request.accepted_checks)?;
-
-    let refused = ensure_no_refused_or_unknown_hosts(&operation, &all);
-    refused.map_err(|error| {
-        unreachable_master_hint(&cluster, &plans, &node.name).into_iter().fold(error, Error::hint)
-    })?;
-    ensure_changed_vip_is_free(&mut operation, &observed.state, &all)?;
-    plans
-        .iter()
-        .find_map(|plan| secret_replacement_warning(&cluster, plan))
-        .iter()
-        .for_each(|note| operation.monitor.print_note(note));
+    check_addition_plans(&mut operation, request, node, &observed.state, &plans)?;
 
     let pending = find_join_problems(&observed.report, node, request.disk);
     let count = plans.iter().map(ClusterPlan::len).sum::<usize>() + usize::from(cancels_removal);
@@ -133,23 +94,8 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         return print_scale_result(&operation, request, "nothing to do", &success_message, None);
     }
 
-    for plan in plans.iter().filter(|p| !p.is_empty()) {
-        report::print_message(operation.render_plan(plan, false).trim_end());
-    }
-    if cancels_removal {
-        report::print_message(&format!("{}: cancel its removal", node.name));
-    }
+    print_addition_plans(&operation, request, node, &plans, cancels_removal);
     if request.change.dry_run {
-        let plans: Vec<_> =
-            plans.iter().map(|p| report::plan::plan_json(p, false, &operation.masker)).collect();
-        if context.is_json() {
-            report::print_json(&json!({
-                "node": node.name,
-                "disk": request.disk,
-                "taken_back": cancels_removal,
-                "plans": plans,
-            }));
-        }
         return Ok(());
     }
 
@@ -162,7 +108,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
     let outcome = apply_addition(
         &mut operation,
         scopes,
-        cancels_removal.then_some(leave),
+        removal_to_cancel,
         &options,
         observed.state,
         &mut results,
@@ -173,8 +119,8 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
     if !lines.is_empty() || operation.interrupt.is_requested() {
         return Err(unfinished_error(&operation, &lines.join("\n")));
     }
-
     outcome?;
+
     let observed = operation.wait_until(&success_message, JOIN_TIMEOUT, |operation, _| {
         let pending =
             find_join_problems(&take_snapshot_quietly(operation).report, node, request.disk);
@@ -186,6 +132,95 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
             .map_err(|reason| unfinished_error(&operation, &reason))?;
     }
     print_scale_result(&operation, request, "done", &success_message, None)
+}
+
+/// Edits `state` as if a recorded removal of the node or disk were already cancelled. Returns the
+/// request that cancels it, if there is one, and the options for provisioning.
+fn assume_removal_cancelled(
+    request: &ScaleRequest,
+    node: &Node,
+    state: &mut ClusterState,
+) -> Result<(Option<DepartureRequest>, RunOptions)> {
+    let leave = DepartureRequest {
+        node: node.name.clone(),
+        disk: request.disk.map(str::to_owned),
+        target_stage: None,
+    };
+    let departure =
+        step::facts_of(state, &node.name).map(departure::recorded_departures).unwrap_or_default();
+    let cancels_removal = departure.stage(request.disk).is_some();
+
+    if request.disk.is_some() && departure.stage(None).is_some() {
+        return Err(Error::refused(format!(
+            "{} and all its disks are being removed, or have been removed",
+            node.name
+        ))
+        .hint(format!("to keep it: `mfsctl node add {}`", node.name)));
+    }
+
+    let mut options = RunOptions::default();
+    if cancels_removal && let Some(Ok(facts)) = state.get_mut(&node.name) {
+        let has_left = |path: &str| {
+            request.disk.is_none_or(|disk| is_same_mount_point(disk, path))
+                && departure.stage(request.disk) == Some(departure::DepartureStage::Left)
+        };
+        options.overwrite =
+            chunk_mounts::overwrite_entries_for_readded_disks(node, facts, has_left);
+        departure::apply_request_to_facts(facts, &leave);
+    }
+    Ok((cancels_removal.then_some(leave), options))
+}
+
+/// Refuses unsafe plans, and warns if they would replace secrets.
+fn check_addition_plans(
+    operation: &mut Operation,
+    request: &ScaleRequest,
+    node: &Node,
+    state: &ClusterState,
+    plans: &[ClusterPlan],
+) -> Result<()> {
+    let cluster = operation.cluster;
+    let all: Vec<&ClusterPlan> = plans.iter().collect();
+    ensure_no_downgrade(operation, state, &all)?;
+    ensure_no_copy_loss(operation, state, &all, request.accepted_checks)?;
+
+    let refused = ensure_no_refused_or_unknown_hosts(operation, &all);
+    refused.map_err(|error| {
+        unreachable_master_hint(cluster, plans, &node.name).into_iter().fold(error, Error::hint)
+    })?;
+    ensure_changed_vip_is_free(operation, state, &all)?;
+
+    if let Some(warning) = plans.iter().find_map(|plan| secret_replacement_warning(cluster, plan)) {
+        operation.monitor.print_note(&warning);
+    }
+    Ok(())
+}
+
+/// Prints the plans, and in a dry run with JSON output also their document.
+fn print_addition_plans(
+    operation: &Operation,
+    request: &ScaleRequest,
+    node: &Node,
+    plans: &[ClusterPlan],
+    cancels_removal: bool,
+) {
+    for plan in plans.iter().filter(|p| !p.is_empty()) {
+        report::print_message(operation.render_plan(plan, false).trim_end());
+    }
+    if cancels_removal {
+        report::print_message(&format!("{}: cancel its removal", node.name));
+    }
+
+    if request.change.dry_run && operation.context.is_json() {
+        let plans: Vec<_> =
+            plans.iter().map(|p| report::plan::plan_json(p, false, &operation.masker)).collect();
+        report::print_json(&json!({
+            "node": node.name,
+            "disk": request.disk,
+            "taken_back": cancels_removal,
+            "plans": plans,
+        }));
+    }
 }
 
 /// Returns a hint on how to provision `node_name` alone if one of `plans` has an unreachable

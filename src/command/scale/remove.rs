@@ -116,14 +116,11 @@ impl<'a> NodeRemoval<'a> {
 
         self.is_disconnected =
             node.has_role(NodeRole::Chunkserver) && self.check_context(&snapshot).is_disconnected();
-        let recorded_stage = match step::facts_of(&snapshot.state, &node.name) {
-            Some(facts) => departure::recorded_departures(facts).stage(request.disk),
-            None => {
-                return self
-                    .remove_unreachable_chunkserver(&mut operation, &snapshot)
-                    .map(|()| true);
-            }
+        let Some(facts) = step::facts_of(&snapshot.state, &node.name) else {
+            self.remove_unreachable_chunkserver(&mut operation, &snapshot)?;
+            return Ok(true);
         };
+        let recorded_stage = departure::recorded_departures(facts).stage(request.disk);
 
         // Disregard a completed removal if the chunks are still served: an earlier run was
         // interrupted at that point, or the chunkserver was started again. Other copies of its
@@ -131,44 +128,31 @@ impl<'a> NodeRemoval<'a> {
         let recorded_stage = recorded_stage.filter(|stage| {
             *stage != DepartureStage::Left || !self.check_context(&snapshot).may_serve_chunks()
         });
-        let preflight = if is_drained || recorded_stage == Some(DepartureStage::Left) {
+        let has_left = recorded_stage == Some(DepartureStage::Left);
+        let preflight = if is_drained || has_left {
             Vec::new()
         } else {
             removal::run_removal_checks(&self.check_context(&snapshot))
         };
+
         let mark_plan =
             self.plan_stages(&snapshot.state, self.marking_stages(), DepartureStage::Leaving)?;
         let final_plan =
             self.plan_stages(&snapshot.state, self.final_stages(), DepartureStage::Left)?;
         let witness_job = self.plan_witness_removal(&snapshot.state)?;
-        let has_all_chunks = !node.has_role(NodeRole::Chunkserver)
-            || snapshot
-                .report
-                .master_report()
-                .is_some_and(|master_report| master_report.chunks.all.missing == 0);
-
-        if recorded_stage == Some(DepartureStage::Left)
-            && final_plan.is_empty()
-            && has_all_chunks
-            && self.is_confirmed_unlisted(&snapshot)
-            && !self.has_witness_to_remove(&snapshot.state)
-            && self.nodes_with_affected_jobs(&snapshot.state).is_empty()
-        {
+        if has_left && final_plan.is_empty() && self.is_cleanup_complete(&snapshot) {
             return self.print_result(&operation, "nothing to do").map(|()| true);
         }
 
         if is_drained && recorded_stage == Some(DepartureStage::Leaving) {
             self.ensure_no_unconfirmed_writes(&operation, &mark_plan)?;
         }
-        witness_job
-            .iter()
-            .try_for_each(|job| ensure_no_downgrade(&operation, &snapshot.state, &[&job.plan]))?;
-        witness_job.iter().try_for_each(|job| {
-            ensure_changed_vip_is_free(&mut operation, &snapshot.state, &[&job.plan])
-        })?;
+        if let Some(job) = &witness_job {
+            ensure_no_downgrade(&operation, &snapshot.state, &[&job.plan])?;
+            ensure_changed_vip_is_free(&mut operation, &snapshot.state, &[&job.plan])?;
+        }
 
-        let next_plan =
-            if recorded_stage == Some(DepartureStage::Left) { &final_plan } else { &mark_plan };
+        let next_plan = if has_left { &final_plan } else { &mark_plan };
         print_preflight_results(&operation, &preflight);
         if request.change.dry_run {
             let plans: Vec<&ClusterPlan> = [&mark_plan, &final_plan]
@@ -183,32 +167,61 @@ impl<'a> NodeRemoval<'a> {
         if request.change.dry_run {
             return Ok(true);
         }
+
         if !next_plan.is_empty() {
             report::print_message(operation.render_plan(next_plan, false).trim_end());
         }
         if !is_drained {
-            self.describe_later_steps(&snapshot)
-                .iter()
-                .for_each(|line| report::print_message(line));
-            operation.confirm(
-                request.change.yes,
-                &format!("remove {} from the cluster", self.display_name()),
-            )?;
+            self.confirm_removal(&mut operation, &snapshot)?;
         }
+        self.apply_and_report(&mut operation, snapshot.state, recorded_stage, is_drained)
+    }
 
+    /// Returns whether no chunk is missing, and the master, the witnesses and the jobs no longer
+    /// refer to what was removed.
+    fn is_cleanup_complete(&self, snapshot: &ClusterSnapshot) -> bool {
+        let has_all_chunks = !self.node.has_role(NodeRole::Chunkserver)
+            || snapshot
+                .report
+                .master_report()
+                .is_some_and(|master_report| master_report.chunks.all.missing == 0);
+
+        has_all_chunks
+            && self.is_confirmed_unlisted(snapshot)
+            && !self.has_witness_to_remove(&snapshot.state)
+            && self.nodes_with_affected_jobs(&snapshot.state).is_empty()
+    }
+
+    /// Prints the later steps of the removal, and asks for confirmation.
+    fn confirm_removal(&self, operation: &mut Operation, snapshot: &ClusterSnapshot) -> Result<()> {
+        for line in self.describe_later_steps(snapshot) {
+            report::print_message(&line);
+        }
+        let prompt = format!("remove {} from the cluster", self.display_name());
+        operation.confirm(self.request.change.yes, &prompt)
+    }
+
+    /// Applies and journals the next part of the removal. Returns whether the removal is complete,
+    /// and prints the result if it is.
+    fn apply_and_report(
+        &mut self,
+        operation: &mut Operation,
+        state: ClusterState,
+        recorded_stage: Option<DepartureStage>,
+        is_drained: bool,
+    ) -> Result<bool> {
         operation.journal_start()?;
-        let outcome =
-            self.apply_removal(&mut operation, snapshot.state, recorded_stage, is_drained);
+        let outcome = self.apply_removal(operation, state, recorded_stage, is_drained);
         operation.journal_end_as(operation.run_result(matches!(outcome, Ok(true))), &self.results);
 
         let lines = run::format_stop_reasons(&self.results);
         if !lines.is_empty() || operation.interrupt.is_requested() {
-            return Err(unfinished_error(&operation, &lines.join("\n")).hint(self.cancel_hint()));
+            return Err(unfinished_error(operation, &lines.join("\n")).hint(self.cancel_hint()));
         }
         if !outcome? {
             return Ok(false);
         }
-        self.print_result(&operation, "done").map(|()| true)
+        self.print_result(operation, "done").map(|()| true)
     }
 
     /// Returns an error if `mark_plan` would still write files after the drain.

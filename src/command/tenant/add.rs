@@ -6,7 +6,7 @@ use moosefs::protocol::files::{
     StoragePolicy, WRITE_QUOTA_RESERVE,
 };
 
-use super::draft::{self, format_yaml_scalar};
+use super::draft::{self, TenantDraft, format_yaml_scalar};
 use super::nodes_affected_by_tenant;
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
@@ -20,14 +20,15 @@ use crate::health::{clients, tenants};
 use crate::inventory::model::{Cluster, Tenant};
 use crate::playbook::plan::PlanScope;
 use crate::report::{self, format};
-use crate::step::RunOptions;
 use crate::step::moosefs::tenant::{
     directory_matches_tenant, distrust_stamp, expected_directory_mode,
 };
+use crate::step::{ClusterState, RunOptions};
 use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::files;
 use crate::workflow::mounts::{ensure_no_renamed_tenant_directory, wait_for_mounts};
 use crate::workflow::observe::{self, ClusterSnapshot};
+use crate::workflow::operation::Operation;
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
 use crate::workflow::{change, outcome};
 
@@ -146,28 +147,7 @@ impl TenantAddArgs {
 pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<()> {
     let accepted = change::parse_accepted_checks(&args.accept, &[STORAGE_CLASSES_CHECK])?;
     let old = context.load_cluster()?;
-    let fields = args.inventory_lines(&old);
-    let has_flags = fields.len() > 1 || args.no_password;
-    let mut draft = match old.tenant(&args.name) {
-        // Identical flags mean that an interrupted run is being repeated. That run may have
-        // recorded the non-default permissions of an existing directory.
-        Some(tenant) if has_flags => {
-            let mode = args.mode.is_none().then(|| draft::format_mode_line(tenant.mode));
-            let fields: Vec<String> = fields.into_iter().chain(mode).collect();
-            if !draft::has_identical_tenant(context, &old, &args.name, &fields, args.no_password)? {
-                return Err(Error::input(format!("{} is in the inventory already", args.name))
-                    .nothing_changed()
-                    .hint(
-                        "edit the tenant in the inventory, then run the command with the name only",
-                    ));
-            }
-            None
-        }
-        Some(_) => None,
-        None => {
-            Some(draft::draft_with_tenant(context, &old, &args.name, &fields, args.no_password)?)
-        }
-    };
+    let mut draft = draft_if_new(context, args, &old)?;
 
     let initial_cluster = draft.as_ref().map_or(&old, |d| &d.cluster).clone();
     let tenant = initial_cluster
@@ -197,52 +177,26 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
 
     let cluster = draft.as_ref().map_or(&old, |d| &d.cluster);
     let tenant = cluster.tenant(&args.name).unwrap_or(tenant);
-    let is_directory_observed =
-        snapshot.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
-    let mode = expected_directory_mode(cluster, &snapshot.state, tenant);
+    distrust_stamp_if_directory_differs(&mut operation, cluster, tenant, &mut snapshot.state);
 
-    // A failed query is ignored: without access to the master, the directory could not be created
-    // either.
-    if !is_directory_observed
-        && let Ok(false) =
-            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-                directory_matches_inventory(files, tenant, mode)
-            })
-    {
-        distrust_stamp(&mut snapshot.state, tenant);
-    }
-
-    let job = PlaybookJob::new(
-        "provision",
-        cluster,
-        PlanScope::for_hosts(nodes_affected_by_tenant(cluster, tenant), &TENANT_STAGES),
-        RunOptions::default(),
-        snapshot.state,
-    )?;
+    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(cluster, tenant), &TENANT_STAGES);
+    let job = PlaybookJob::new("provision", cluster, scope, RunOptions::default(), snapshot.state)?;
     let plan = &job.plan;
     ensure_no_renamed_tenant_directory(&mut operation, &job.state, plan)?;
     change::ensure_no_downgrade(&operation, &job.state, &[plan])?;
     ensure_no_copy_loss(&mut operation, &job.state, &[plan], &accepted)?;
     ensure_changed_vip_is_free(&mut operation, &job.state, &[plan])?;
-    change::secret_replacement_warning(cluster, plan)
-        .iter()
-        .for_each(|note| operation.monitor.print_note(note));
+
+    if let Some(warning) = change::secret_replacement_warning(cluster, plan) {
+        operation.monitor.print_note(&warning);
+    }
     if let Some(draft) = &draft {
         report::print_message(&format!(
             "add to the inventory, under tenants:\n  - {}\n",
             draft.lines.join("\n    ")
         ));
     }
-
-    if tenant.quota.is_some()
-        && let Ok(found) =
-            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-                query_directory_quota(files, tenant)
-            })
-        && let Some(warning) = quota_exhausted_warning(tenant, &found)
-    {
-        report::print_message(&warning);
-    }
+    warn_if_quota_is_exhausted(&mut operation, tenant);
 
     if args.change.dry_run {
         return change::report_dry_run(&operation, plan, true);
@@ -251,47 +205,111 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
 
     let has_changes = draft.is_some() || !plan.is_empty();
     if has_changes {
-        change::confirm_plan(
-            &mut operation,
-            plan,
-            false,
-            args.change.yes,
-            &change::format_plan_size(plan),
-        )?;
+        let prompt = change::format_plan_size(plan);
+        change::confirm_plan(&mut operation, plan, false, args.change.yes, &prompt)?;
     }
 
     if let Some(draft) = &draft {
         draft.write_files()?;
     }
     let results = operation.converge(job)?;
-    let unhealthy_mounts = |rows: &[clients::ClientMountStatus]| -> Vec<String> {
-        let tenant_mounts =
-            rows.iter().filter(|r| r.expected && tenants::is_tenant_mount(tenant, r));
-        tenant_mounts
-            .filter(|r| r.state.is_unhealthy())
-            .map(|r| format!("{}: {}", r.host_label(), r.failure_reason()))
-            .collect()
-    };
 
-    let succeeded = run::all_succeeded(&results);
-    let rows = if has_changes && succeeded {
-        wait_for_mounts(&mut operation, |rows| unhealthy_mounts(rows).is_empty())
+    let rows = if has_changes && run::all_succeeded(&results) {
+        wait_for_mounts(&mut operation, |rows| describe_unhealthy_mounts(tenant, rows).is_empty())
     } else {
         rows
     };
     outcome::finish_convergence(&mut operation, &results, "up to date")?;
-    match unhealthy_mounts(&rows).as_slice() {
-        [] => Ok(()),
-        unhealthy_mounts => Err(Error::new(
-            ErrorKind::Incomplete,
-            format!(
-                "{}: some mounts still have problems:\n{}",
-                tenant.name,
-                unhealthy_mounts.join("\n")
-            ),
-        )
-        .hint("`mfsctl client list` shows them; then run this command again, with the name only")),
+    ensure_mounts_healthy(tenant, &rows)
+}
+
+/// Drafts the inventory with the new tenant, or returns `None` if `old` already has it. Fails if
+/// the flags contradict the existing entry.
+fn draft_if_new(
+    context: &CommandContext,
+    args: &TenantAddArgs,
+    old: &Cluster,
+) -> Result<Option<TenantDraft>> {
+    let fields = args.inventory_lines(old);
+    let Some(tenant) = old.tenant(&args.name) else {
+        return draft::draft_with_tenant(context, old, &args.name, &fields, args.no_password)
+            .map(Some);
+    };
+    let has_flags = fields.len() > 1 || args.no_password;
+    if !has_flags {
+        return Ok(None);
     }
+
+    // Identical flags mean that an interrupted run is being repeated. That run may have
+    // recorded the non-default permissions of an existing directory.
+    let mode = args.mode.is_none().then(|| draft::format_mode_line(tenant.mode));
+    let fields: Vec<String> = fields.into_iter().chain(mode).collect();
+    if !draft::has_identical_tenant(context, old, &args.name, &fields, args.no_password)? {
+        return Err(Error::input(format!("{} is in the inventory already", args.name))
+            .nothing_changed()
+            .hint("edit the tenant in the inventory, then run the command with the name only"));
+    }
+    Ok(None)
+}
+
+/// Queries the master if no node has observed the tenant's directory, and distrusts its stamp in
+/// `state` if it differs from the inventory.
+fn distrust_stamp_if_directory_differs(
+    operation: &mut Operation,
+    cluster: &Cluster,
+    tenant: &Tenant,
+    state: &mut ClusterState,
+) {
+    let is_directory_observed =
+        state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
+    let mode = expected_directory_mode(cluster, state, tenant);
+
+    // A failed query is ignored: without access to the master, the directory could not be created
+    // either.
+    if !is_directory_observed
+        && let Ok(false) = files::with_operation_session(operation, RequiredAccess::Read, |files| {
+            directory_matches_inventory(files, tenant, mode)
+        })
+    {
+        distrust_stamp(state, tenant);
+    }
+}
+
+/// Warns if the directory already uses up the tenant's quota. A failed query is ignored.
+fn warn_if_quota_is_exhausted(operation: &mut Operation, tenant: &Tenant) {
+    if tenant.quota.is_some()
+        && let Ok(found) = files::with_operation_session(operation, RequiredAccess::Read, |files| {
+            query_directory_quota(files, tenant)
+        })
+        && let Some(warning) = quota_exhausted_warning(tenant, &found)
+    {
+        report::print_message(&warning);
+    }
+}
+
+/// Returns one line for each expected mount of the tenant that is unhealthy.
+fn describe_unhealthy_mounts(tenant: &Tenant, rows: &[clients::ClientMountStatus]) -> Vec<String> {
+    let tenant_mounts = rows.iter().filter(|r| r.expected && tenants::is_tenant_mount(tenant, r));
+    tenant_mounts
+        .filter(|r| r.state.is_unhealthy())
+        .map(|r| format!("{}: {}", r.host_label(), r.failure_reason()))
+        .collect()
+}
+
+/// Fails if an expected mount of the tenant is unhealthy.
+fn ensure_mounts_healthy(tenant: &Tenant, rows: &[clients::ClientMountStatus]) -> Result<()> {
+    let unhealthy_mounts = describe_unhealthy_mounts(tenant, rows);
+    if unhealthy_mounts.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{}: some mounts still have problems:\n{}",
+        tenant.name,
+        unhealthy_mounts.join("\n")
+    );
+    Err(Error::new(ErrorKind::Incomplete, message)
+        .hint("`mfsctl client list` shows them; then run this command again, with the name only"))
 }
 
 /// Returns the permissions of the tenant's directory, or `None` if it does not exist.

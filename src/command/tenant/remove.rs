@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 use super::{draft, nodes_affected_by_tenant};
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
-use crate::engine::run;
+use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::health::{clients, tenants};
-use crate::inventory::model::Tenant;
+use crate::inventory::model::{Cluster, Tenant};
 use crate::playbook;
 use crate::playbook::plan::{self, PlanScope};
 use crate::report;
 use crate::step::RunOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
 use crate::workflow::mounts::wait_for_mounts;
-use crate::workflow::observe;
+use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::operation::Operation;
 use crate::workflow::{change, outcome};
 
@@ -60,55 +60,22 @@ pub struct TenantRemoveArgs {
 /// export, and deletes its inventory entry. With `--delete-data` it also deletes its directory.
 pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> Result<()> {
     let old = context.load_cluster()?;
-    let Some(tenant) = old.tenant(&args.name).cloned() else {
-        let known: Vec<&str> = old.tenants.iter().map(|t| t.name.as_str()).collect();
-        let known = if known.is_empty() {
-            "it has none".to_owned()
-        } else {
-            format!("its tenants are {}", known.join(", "))
-        };
-        return Err(Error::input(format!(
-            "the inventory has no tenant {}",
-            quote_if_needed(&args.name)
-        ))
-        .nothing_changed()
-        .hint(known));
-    };
-
-    if let Some(snapshot) = old
-        .jobs
-        .iter()
-        .flat_map(|jobs| &jobs.snapshots)
-        .find(|snapshot| tenant.contains_directory(&snapshot.path))
-    {
-        return Err(Error::refused(format!("snapshots of {} are scheduled", snapshot.path)).hint(
-            "remove that entry from `jobs.snapshots` in the inventory, and run `mfsctl provision`",
-        ));
-    }
-
+    let tenant = old.tenant(&args.name).ok_or_else(|| unknown_tenant_error(&old, &args.name))?;
+    ensure_no_scheduled_snapshots(&old, tenant)?;
     // Fail now if the entry could not be removed from the inventory at the end.
     draft::inventory_without_tenant(context, &old, &args.name)?;
-    let cluster = old.without_tenant(&tenant, true);
+
+    let cluster = old.without_tenant(tenant, true);
     let (mut operation, snapshot) =
         observe::start_operation_with_snapshot(context, &cluster, "tenant remove", args.dry_run)?;
     observe::require_master_report(&snapshot.report)?;
+    ensure_no_other_users(args, &old, &cluster, tenant, &snapshot)?;
 
     let nodes: BTreeSet<String> = tenant.clients.iter().cloned().collect();
-    let rows = clients::compare_client_mounts(&old, &snapshot.report, &snapshot.state);
-    // Clients that another export admits keep their access, unless the directory is deleted.
-    let other_users = match args.delete_data {
-        Some(_) => tenants::connected_clients(&tenant, &rows, false),
-        None => tenants::clients_losing_access(&cluster, &snapshot.state, &tenant, &rows, false),
-    };
-    if !other_users.is_empty() {
-        let message = format!("{} is also in use by {}", tenant.folder, other_users.join(", "));
-        return Err(Error::refused(message)
-            .hint("first unmount them (`mfsctl client umount NODE --path PATH`)"));
-    }
-
     let mut state = snapshot.state;
     operation.fleet.observe_mount_holders(&nodes, &mut state);
-    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&cluster, &tenant), &[]);
+
+    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&cluster, tenant), &[]);
     let request =
         UnmountRequest { paths: BTreeSet::from([tenant.mount.clone()]), nodes, lazy: false };
     let unmount = RunOptions { unmount: request, ..RunOptions::default() };
@@ -116,44 +83,89 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
         tenant_directory_to_delete: args.delete_data.as_ref().map(|_| tenant.folder.clone()),
         ..unmount.clone()
     };
-    let plan = plan::build_plan(
-        &playbook::load_embedded_playbook("tenant-remove")?,
-        &cluster,
-        &state,
-        &scope,
-        &options,
-    )?;
+    let playbook = playbook::load_embedded_playbook("tenant-remove")?;
+    let plan = plan::build_plan(&playbook, &cluster, &state, &scope, &options)?;
 
     if args.dry_run {
         return change::report_dry_run(&operation, &plan, false);
     }
     change::ensure_no_refusal(&operation, &plan)?;
     report::print_message(&operation.render_plan(&plan, false));
-    confirm_tenant_removal(&mut operation, args, &tenant)?;
+    confirm_tenant_removal(&mut operation, args, tenant)?;
     operation.journal_start()?;
 
     let mut results = operation.run_plan(&plan);
     if run::all_succeeded(&results) && !operation.interrupt.is_requested() {
         // Verify the result without the deletion step, whose effect cannot be observed.
         let new_state = operation.observe_hosts(&scope.hosts_to_observe(&cluster));
-        run::merge_results(
-            &mut results,
-            operation.converge(PlaybookJob::new(
-                "tenant-remove",
-                &cluster,
-                scope,
-                unmount,
-                new_state,
-            )?)?,
-        );
+        let job = PlaybookJob::new("tenant-remove", &cluster, scope, unmount, new_state)?;
+        run::merge_results(&mut results, operation.converge(job)?);
     }
+    finish_tenant_removal(&mut operation, args, tenant, &results)
+}
 
-    let succeeded = run::all_succeeded(&results) && !operation.interrupt.is_requested();
+/// Builds the error for a name that is not a tenant, with the known names as its hint.
+fn unknown_tenant_error(cluster: &Cluster, name: &str) -> Error {
+    let known: Vec<&str> = cluster.tenants.iter().map(|t| t.name.as_str()).collect();
+    let known = if known.is_empty() {
+        "it has none".to_owned()
+    } else {
+        format!("its tenants are {}", known.join(", "))
+    };
+    Error::input(format!("the inventory has no tenant {}", quote_if_needed(name)))
+        .nothing_changed()
+        .hint(known)
+}
+
+/// Refuses if a scheduled job takes snapshots within the tenant's directory.
+fn ensure_no_scheduled_snapshots(cluster: &Cluster, tenant: &Tenant) -> Result<()> {
+    let mut snapshots = cluster.jobs.iter().flat_map(|jobs| &jobs.snapshots);
+    if let Some(snapshot) = snapshots.find(|snapshot| tenant.contains_directory(&snapshot.path)) {
+        return Err(Error::refused(format!("snapshots of {} are scheduled", snapshot.path)).hint(
+            "remove that entry from `jobs.snapshots` in the inventory, and run `mfsctl provision`",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses if clients other than the tenant's own would lose access to its directory. `old` is the
+/// cluster with the tenant, and `cluster` the one without it.
+fn ensure_no_other_users(
+    args: &TenantRemoveArgs,
+    old: &Cluster,
+    cluster: &Cluster,
+    tenant: &Tenant,
+    snapshot: &ClusterSnapshot,
+) -> Result<()> {
+    let rows = clients::compare_client_mounts(old, &snapshot.report, &snapshot.state);
+    // Clients that another export admits keep their access, unless the directory is deleted.
+    let other_users = match args.delete_data {
+        Some(_) => tenants::connected_clients(tenant, &rows, false),
+        None => tenants::clients_losing_access(cluster, &snapshot.state, tenant, &rows, false),
+    };
+
+    if !other_users.is_empty() {
+        let message = format!("{} is also in use by {}", tenant.folder, other_users.join(", "));
+        return Err(Error::refused(message)
+            .hint("first unmount them (`mfsctl client umount NODE --path PATH`)"));
+    }
+    Ok(())
+}
+
+/// Reports the result. After a success, it first waits for the tenant's sessions to end, and
+/// removes the tenant from the inventory.
+fn finish_tenant_removal(
+    operation: &mut Operation,
+    args: &TenantRemoveArgs,
+    tenant: &Tenant,
+    results: &HostResults,
+) -> Result<()> {
+    let succeeded = run::all_succeeded(results) && !operation.interrupt.is_requested();
     let is_tenant_mount = |node: &str, path: &str| {
         path == tenant.mount && tenant.clients.iter().any(|client| client == node)
     };
     let rows = if succeeded {
-        wait_for_mounts(&mut operation, |rows| {
+        wait_for_mounts(operation, |rows| {
             clients::describe_connected_sessions(rows, is_tenant_mount).next().is_none()
         })
     } else {
@@ -163,27 +175,24 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     if succeeded {
         // This rereads the inventory: the removal may take an hour, during which others may edit
         // it.
-        draft::remove_tenant_from_inventory(context, &args.name)?;
+        draft::remove_tenant_from_inventory(operation.context, &args.name)?;
     }
 
-    outcome::finish_convergence(&mut operation, &results, "already cleaned up")?;
-    report::print_message(&match options.tenant_directory_to_delete {
-        Some(folder) => {
-            format!("{folder} is deleted; its files stay in the trash for their trash time")
-        }
-        None => format!("{} stays in the file system with everything in it", tenant.folder),
+    outcome::finish_convergence(operation, results, "already cleaned up")?;
+    let folder = &tenant.folder;
+    report::print_message(&if args.delete_data.is_some() {
+        format!("{folder} is deleted; its files stay in the trash for their trash time")
+    } else {
+        format!("{folder} stays in the file system with everything in it")
     });
-    match clients::describe_connected_sessions(&rows, is_tenant_mount)
-        .collect::<Vec<_>>()
-        .as_slice()
-    {
-        [] => Ok(()),
-        still_connected => Err(Error::new(
-            ErrorKind::Incomplete,
-            format!("removed, but the master still sees {}", still_connected.join(", ")),
-        )
-        .hint("`mfsctl client list` shows the progress")),
+
+    let still_connected: Vec<_> =
+        clients::describe_connected_sessions(&rows, is_tenant_mount).collect();
+    if still_connected.is_empty() {
+        return Ok(());
     }
+    let message = format!("removed, but the master still sees {}", still_connected.join(", "));
+    Err(Error::new(ErrorKind::Incomplete, message).hint("`mfsctl client list` shows the progress"))
 }
 
 /// Asks the operator to confirm the removal. With `--delete-data`, the tenant's name must be typed

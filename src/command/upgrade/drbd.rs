@@ -67,27 +67,16 @@ fn run_drbd_upgrade_rounds(
                 .is_some_and(|facts| drbd::is_conversion_due(cluster, facts))
         };
         if !is_due(direction.to) && !is_due(direction.from) {
-            return print_drbd_upgrade_result(
-                context,
-                cluster,
-                &versions,
-                if *changed { "done" } else { "nothing to do" },
-            );
+            let result = if *changed { "done" } else { "nothing to do" };
+            return print_drbd_upgrade_result(context, cluster, &versions, result);
         }
 
         let preflight = direction.run_preflight_checks(&preflight_checks, &snapshot);
-        let scope = PlanScope::for_hosts([direction.to.name.clone()], &[]);
-        let job = is_due(direction.to)
-            .then(|| {
-                PlaybookJob::new(
-                    DRBD_UPGRADE_PLAYBOOK,
-                    cluster,
-                    scope,
-                    RunOptions::default(),
-                    snapshot.state.clone(),
-                )
-            })
-            .transpose()?;
+        let job = if is_due(direction.to) {
+            Some(plan_standby_conversion(direction, snapshot.state.clone())?)
+        } else {
+            None
+        };
 
         if !confirmed {
             print_preflight_results(&operation, &preflight);
@@ -127,23 +116,40 @@ fn run_drbd_upgrade_rounds(
             continue;
         };
 
-        operation.journal_start()?;
-        let results = operation.converge(job)?;
-        operation.journal_end(&results);
-        let stopped = run::format_stop_reasons(&results);
-        if !stopped.is_empty() {
-            return Err(halted_upgrade_error(operation.masker.mask(&format!(
-                "{}\n  {} still serves",
-                stopped.join("\n"),
-                direction.from.name
-            ))));
-        }
+        convert_standby(&mut operation, direction, job)?;
     }
 
     Err(halted_upgrade_error(
         "DRBD is not upgraded, although every step was done: `mfsctl status` shows what is wrong"
             .to_owned(),
     ))
+}
+
+/// Plans the conversion of the standby's DRBD.
+fn plan_standby_conversion<'a>(
+    direction: SwitchoverDirection<'a>,
+    state: ClusterState,
+) -> Result<PlaybookJob<'a>> {
+    let scope = PlanScope::for_hosts([direction.to.name.clone()], &[]);
+    PlaybookJob::new(DRBD_UPGRADE_PLAYBOOK, direction.cluster, scope, RunOptions::default(), state)
+}
+
+/// Applies and journals the conversion of the standby, and fails if it has stopped.
+fn convert_standby(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    job: PlaybookJob,
+) -> Result<()> {
+    operation.journal_start()?;
+    let results = operation.converge(job)?;
+    operation.journal_end(&results);
+
+    let stopped = run::format_stop_reasons(&results);
+    if !stopped.is_empty() {
+        let message = format!("{}\n  {} still serves", stopped.join("\n"), direction.from.name);
+        return Err(halted_upgrade_error(operation.masker.mask(&message)));
+    }
+    Ok(())
 }
 
 /// Returns the version of the loaded DRBD module on each master, the active one first. Refuses

@@ -94,26 +94,16 @@ fn run_master_upgrade_rounds(
         let preflight = state.evaluate_preflight(cluster, &role_upgrade, false, args.accept_goal_1);
         ensure_preflight_passed(&operation, &preflight, &[])?;
         had_work = true;
+
         let direction = SwitchoverDirection::from_active(cluster, &state.snapshot.state);
         let active = direction.from;
         let standby = direction.to;
         let needs_switchover = role_upgrade.replaces_master(&active.name);
         if needs_switchover {
-            ensure_preflight_passed(
-                &operation,
-                &evaluate_switchover_preflight(direction, &state)?,
-                &[],
-            )?;
+            let switchover_preflight = evaluate_switchover_preflight(direction, &state)?;
+            ensure_preflight_passed(&operation, &switchover_preflight, &[])?;
         }
 
-        let incompatible_version = state.version_without_rollback(cluster, &role_upgrade.version);
-        let old_cannot_take_over = upgrade::find_incompatible_master_version(
-            capability::can_take_over_from,
-            cluster,
-            &state.releases,
-            &role_upgrade.version,
-        )
-        .is_some();
         if needs_switchover && !downloaded && role_upgrade.needs_packages() {
             download_master_packages(&mut operation, playbook, &state, &role_upgrade, active)?;
             downloaded = true;
@@ -124,6 +114,8 @@ fn run_master_upgrade_rounds(
         }
 
         if needs_switchover && !backed_up {
+            let incompatible_version =
+                state.version_without_rollback(cluster, &role_upgrade.version);
             back_up_before_upgrade(
                 operation,
                 args,
@@ -134,68 +126,42 @@ fn run_master_upgrade_rounds(
             continue;
         }
 
+        let old_cannot_take_over = upgrade::find_incompatible_master_version(
+            capability::can_take_over_from,
+            cluster,
+            &state.releases,
+            &role_upgrade.version,
+        )
+        .is_some();
         if old_cannot_take_over && !needs_switchover {
             *outdated_standby = Some((standby.name.clone(), role_upgrade.version.clone()));
         }
-        let next = [(standby, true), (active, !needs_switchover)].into_iter().find(
-            |(node, can_upgrade_now)| {
-                *can_upgrade_now && role_upgrade.remaining_nodes.contains(&node.name)
-            },
-        );
-        if let Some((node, _)) = next {
-            operation.journal_start()?;
-            *changed = true;
-            let plan = role_upgrade.plan_for_nodes(
-                playbook,
-                cluster,
-                &state.snapshot.state,
-                std::slice::from_ref(&node.name),
-                |s| !s.steps.is_empty(),
-            )?;
 
-            let outcome = apply_plan_to_node(&mut operation, &plan, &node.name);
-            let done = outcome.clone().unwrap_or_default();
-            let results = BTreeMap::from([(node.name.clone(), HostResult::done(done))]);
-            operation.journal_end_as(RunResult::from_success(outcome.is_ok()), &results);
-            outcome.map_err(|e| {
-                halted_upgrade_error(format!("{}: {e}\n  {} still serves", node.name, active.name))
-            })?;
-            *outdated_standby = None;
-            operation.monitor.print_note(&format!(
-                "{}: installed the packages of {}",
-                node.name, role_upgrade.version
-            ));
-            if needs_switchover {
-                ensure_not_interrupted(&operation.interrupt)?;
-            }
+        let is_remaining = |node: &Node| role_upgrade.remaining_nodes.contains(&node.name);
+        let node = if is_remaining(standby) {
+            standby
+        } else if !needs_switchover && is_remaining(active) {
+            active
         } else {
             ensure_not_interrupted(&operation.interrupt)?;
-            operation
-                .monitor
-                .print_note(&format!("{} takes over with the new version", standby.name));
-
-            // The switchover takes the operator lock for itself.
-            drop(operation);
-            let switchover_result = switchover::perform_nested_switchover(
-                context,
-                "upgrade masters",
-                standby,
-                SKIPPED_SWITCHOVER_CHECKS,
-                args.warm_wait,
-            );
-
+            let result = switch_to_upgraded_standby(operation, args, standby);
             // `Incomplete` means that the standby has taken over, but with problems.
-            if old_cannot_take_over
-                && matches!(
-                    &switchover_result,
-                    Ok(()) | Err(Error { kind: ErrorKind::Incomplete, .. })
-                )
-            {
+            let has_moved =
+                matches!(&result, Ok(()) | Err(Error { kind: ErrorKind::Incomplete, .. }));
+            if old_cannot_take_over && has_moved {
                 *outdated_standby = Some((active.name.clone(), role_upgrade.version.clone()));
             }
-
-            switchover_result?;
+            result?;
             *changed = true;
+            continue;
+        };
+
+        operation.journal_start()?;
+        *changed = true;
+        install_master_packages(&mut operation, playbook, &state, &role_upgrade, node, active)?;
+        *outdated_standby = None;
+        if needs_switchover {
+            ensure_not_interrupted(&operation.interrupt)?;
         }
     }
 
@@ -204,6 +170,57 @@ fn run_master_upgrade_rounds(
          --dry-run` shows what is left"
             .to_owned(),
     ))
+}
+
+/// Upgrades the packages on `node`, and journals the end of the run that the caller has begun.
+fn install_master_packages(
+    operation: &mut Operation,
+    playbook: &Playbook,
+    state: &UpgradeState,
+    role_upgrade: &RoleUpgrade,
+    node: &Node,
+    active: &Node,
+) -> Result<()> {
+    let plan = role_upgrade.plan_for_nodes(
+        playbook,
+        operation.cluster,
+        &state.snapshot.state,
+        std::slice::from_ref(&node.name),
+        |s| !s.steps.is_empty(),
+    )?;
+
+    let outcome = apply_plan_to_node(operation, &plan, &node.name);
+    let done = outcome.clone().unwrap_or_default();
+    let results = BTreeMap::from([(node.name.clone(), HostResult::done(done))]);
+    operation.journal_end_as(RunResult::from_success(outcome.is_ok()), &results);
+
+    outcome.map_err(|e| {
+        halted_upgrade_error(format!("{}: {e}\n  {} still serves", node.name, active.name))
+    })?;
+    operation
+        .monitor
+        .print_note(&format!("{}: installed the packages of {}", node.name, role_upgrade.version));
+    Ok(())
+}
+
+/// Releases the operator lock and moves the service to `standby`.
+fn switch_to_upgraded_standby(
+    operation: Operation,
+    args: &UpgradeArgs,
+    standby: &Node,
+) -> Result<()> {
+    let context = operation.context;
+    operation.monitor.print_note(&format!("{} takes over with the new version", standby.name));
+
+    // The switchover takes the operator lock for itself.
+    drop(operation);
+    switchover::perform_nested_switchover(
+        context,
+        "upgrade masters",
+        standby,
+        SKIPPED_SWITCHOVER_CHECKS,
+        args.warm_wait,
+    )
 }
 
 /// Returns an error if the operator has interrupted. It must be called before an operation is
