@@ -401,25 +401,6 @@ mod tests {
     }
 
     #[test]
-    fn no_worker_starts_if_a_thread_cannot_be_spawned() {
-        let start = StartBarrier::default();
-        let begun = AtomicBool::new(false);
-        let made = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            thread::scope(|scope| {
-                let _held = start.0.lock();
-                scope.spawn(|| {
-                    start.wait();
-                    begun.store(true, Ordering::SeqCst);
-                });
-                if !begun.load(Ordering::SeqCst) {
-                    std::panic::resume_unwind(Box::new("no more threads"));
-                }
-            });
-        }));
-        assert!(made.is_err() && !begun.into_inner());
-    }
-
-    #[test]
     fn finished_host_is_not_woken_by_every_other_host() {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();

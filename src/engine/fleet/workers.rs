@@ -111,3 +111,29 @@ impl ActiveWorkers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn no_worker_starts_if_a_thread_cannot_be_spawned() {
+        let start = StartBarrier::default();
+        let begun = AtomicBool::new(false);
+        let made = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            thread::scope(|scope| {
+                let _held = start.0.lock();
+                scope.spawn(|| {
+                    start.wait();
+                    begun.store(true, Ordering::SeqCst);
+                });
+                if !begun.load(Ordering::SeqCst) {
+                    std::panic::resume_unwind(Box::new("no more threads"));
+                }
+            });
+        }));
+        assert!(made.is_err() && !begun.into_inner());
+    }
+}
