@@ -53,6 +53,8 @@ use crate::witness_client::TokenRegistry;
 use crate::{files, readers};
 
 const TICK_INTERVAL_MS: Millis = 1_000;
+/// The shortest time between a late tick and the next one.
+const MIN_TICK_GAP_MS: Millis = TICK_INTERVAL_MS / 2;
 /// How often DRBD's state is polled while its event stream is not running.
 const DRBD_POLL_INTERVAL_MS: Millis = 250;
 /// How often the background write of the persistent state is polled while a request waits for it.
@@ -109,7 +111,7 @@ struct HaAgent {
     was_paused: bool,
     drbd_state: DrbdResourceState,
     observed: NodeObservation,
-    /// The problem that `why` describes.
+    /// The problem that `health_message` describes.
     health_problem: Option<HealthProblem>,
     /// Why this node is unhealthy. Empty if nothing is wrong.
     health_message: String,
@@ -134,46 +136,51 @@ impl HaAgent {
     fn run_once(&mut self) {
         let now = uptime_ms();
         self.queue_saved_checkpoint();
+
         if let Some(event) = self.queued_events.pop_front() {
             self.dispatch_event(event);
         } else if now >= self.next_tick_at {
-            self.next_tick_at =
-                (self.next_tick_at + TICK_INTERVAL_MS).max(now + TICK_INTERVAL_MS / 2);
+            self.next_tick_at = (self.next_tick_at + TICK_INTERVAL_MS).max(now + MIN_TICK_GAP_MS);
             self.tick();
         } else {
-            let awaits_write = !self.files.is_persistent_state_saved()
-                && (self.mode != AgentMode::Daemon || self.requests.has_waiting());
-            let max_wait = match () {
-                () if awaits_write => PERSIST_POLL_INTERVAL_MS,
-                () if self.machine.receives_drbd_events() => TICK_INTERVAL_MS,
-                () => DRBD_POLL_INTERVAL_MS,
-            };
-            match self
-                .inbox
-                .recv_timeout(Duration::from_millis(max_wait.min(self.next_tick_at - now)))
-            {
-                Ok(AgentMessage::StateFilesChanged) => self.handle_wakeup(),
-                Ok(AgentMessage::ControlRequest(request, stream)) => {
-                    self.accept_request(request, Some(stream))
+            self.handle_next_message(self.next_tick_at - now);
+        }
+
+        self.send_ready_responses();
+    }
+
+    /// Waits for a message and handles it. Without one, polls for changes when that is due.
+    fn handle_next_message(&mut self, until_tick: Millis) {
+        let awaits_write = !self.files.is_persistent_state_saved()
+            && (self.mode != AgentMode::Daemon || self.requests.has_waiting());
+        let poll_interval = if awaits_write {
+            PERSIST_POLL_INTERVAL_MS
+        } else if self.machine.receives_drbd_events() {
+            TICK_INTERVAL_MS
+        } else {
+            DRBD_POLL_INTERVAL_MS
+        };
+        let timeout = Duration::from_millis(poll_interval.min(until_tick));
+
+        match self.inbox.recv_timeout(timeout) {
+            Ok(AgentMessage::StateFilesChanged) => self.handle_wakeup(),
+            Ok(AgentMessage::ControlRequest(request, stream)) => {
+                self.accept_request(request, Some(stream))
+            }
+            Ok(AgentMessage::ForCore(event)) => self.dispatch_event(event),
+            Ok(AgentMessage::StepFinished(step, result)) => self.on_step_finished(step, result),
+            Ok(AgentMessage::StopMarkerWritten(id, request, result)) => {
+                self.on_stop_marker_written(id, &request, result)
+            }
+            Err(_) if uptime_ms() >= self.next_tick_at => {}
+            Ok(AgentMessage::DrbdEvent) | Err(_) => {
+                if self.machine.may_drbd_state_have_changed(&self.settings) {
+                    self.handle_wakeup();
+                } else if awaits_write {
+                    self.files.load_core_state(&mut self.core, &self.tokens);
                 }
-                Ok(AgentMessage::ForCore(event)) => self.dispatch_event(event),
-                Ok(AgentMessage::StepFinished(step, result)) => self.on_step_finished(step, result),
-                Ok(AgentMessage::StopMarkerWritten(id, request, result)) => {
-                    self.on_stop_marker_written(id, &request, result)
-                }
-                Err(_) if uptime_ms() >= self.next_tick_at => {}
-                Ok(AgentMessage::DrbdEvent) | Err(_)
-                    if self.machine.may_drbd_state_have_changed(&self.settings) =>
-                {
-                    self.handle_wakeup()
-                }
-                Ok(AgentMessage::DrbdEvent) | Err(_) if awaits_write => {
-                    self.files.load_core_state(&mut self.core, &self.tokens)
-                }
-                Ok(AgentMessage::DrbdEvent) | Err(_) => {}
             }
         }
-        self.send_ready_responses();
     }
 
     /// Does the work of each second: expires timers, sends the core a tick and heartbeats to
@@ -182,36 +189,44 @@ impl HaAgent {
         self.files.refresh();
         self.files.remove_expired_timers(uptime_ms() / 1000);
         self.dispatch_event(CoreEvent::Tick);
+
         self.spawn_waiting_steps();
         self.requests.send_heartbeats();
         self.check_peer_save_progress();
+
         if self.mode == AgentMode::Daemon {
-            self.ensure_control_endpoints();
-            self.ensure_peer_listener();
-            // A command that demotes this node would otherwise have to kill the agent to unmount
-            // the volume.
-            if self.core.externally_controlled {
-                readers::interrupt_all_readers();
-            }
-
-            self.save_standalone_cause();
-            self.with_monitors(|monitors, tick, core, machine| {
-                monitors.on_tick(tick, core, machine)
-            });
-            self.restart_master_if_changes_missing();
-            self.advance_crash_verification();
-
-            // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog
-            // is needed most.
-            let may_be_primary = self.observed.is_primary()
-                || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
-
-            // During an operator's hold nobody would take over from a node that reboots.
-            let should_arm_watchdog = may_be_primary && uptime_ms() >= self.core.runtime.hold_until;
-            self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);
+            self.tick_daemon();
         } else if self.mode == AgentMode::RoleCommand && self.core.has_job() {
             HealthLease::extend_existing(&self.settings);
         }
+    }
+
+    /// Does the part of a tick that no command does in the agent's place: keeps the listeners
+    /// alive, runs the monitors, restarts an mfsmaster with unsaved changes, and arms the watchdog
+    /// device.
+    fn tick_daemon(&mut self) {
+        self.ensure_control_endpoints();
+        self.ensure_peer_listener();
+
+        // A command that demotes this node would otherwise have to kill the agent to unmount
+        // the volume.
+        if self.core.externally_controlled {
+            readers::interrupt_all_readers();
+        }
+
+        self.save_standalone_cause();
+        self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
+        self.restart_master_if_changes_missing();
+        self.advance_crash_verification();
+
+        // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog
+        // is needed most.
+        let may_be_primary = self.observed.is_primary()
+            || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
+
+        // During an operator's hold nobody would take over from a node that reboots.
+        let should_arm_watchdog = may_be_primary && uptime_ms() >= self.core.runtime.hold_until;
+        self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);
     }
 
     /// Lets the core react at once to a change of DRBD or of the state files.
@@ -232,8 +247,10 @@ impl HaAgent {
     /// that nothing is done for an outdated one.
     fn prepare_event(&mut self, event: CoreEvent) {
         self.refresh_observation(event);
+
         let role = self.files.requested_role();
-        if role != std::mem::replace(&mut self.requested_role, role) {
+        if role != self.requested_role {
+            self.requested_role = role;
             self.on_requested_role_changed();
             self.run_core(CoreEvent::RoleRequested(role));
             self.files.load_core_state(&mut self.core, &self.tokens);
@@ -244,9 +261,12 @@ impl HaAgent {
     fn finish_event(&mut self) {
         // Whatever was skipped during a pause is done when it ends.
         let paused = self.core.is_paused();
-        if std::mem::replace(&mut self.was_paused, paused) && !paused {
+        let pause_has_ended = self.was_paused && !paused;
+        self.was_paused = paused;
+        if pause_has_ended {
             self.reconcile();
         }
+
         self.record_election_timeout();
         self.supervision.renew_lease(&self.settings);
     }
@@ -302,6 +322,7 @@ impl HaAgent {
         call: impl FnOnce(&mut AgentMonitors, &TickContext, &FailoverCore, &LocalMachine) -> T,
     ) -> T {
         let now = uptime_ms();
+        let peer_lost_at = self.core.runtime.peer_lost_at;
         let tick = TickContext {
             now: now / 1000,
             settings: &self.settings,
@@ -313,11 +334,7 @@ impl HaAgent {
             problem: &self.health_message,
             has_votes: self.core.persistent.held_votes.is_some(),
             stopped_on_purpose: self.core.persistent.stay_down,
-            peer_lost_for: self
-                .core
-                .runtime
-                .peer_lost_at
-                .map(|tick| now.saturating_sub(tick) / 1000),
+            peer_lost_for: peer_lost_at.map(|lost_at| now.saturating_sub(lost_at) / 1000),
             busy: self.core.has_job() || self.core.externally_controlled,
         };
         call(&mut self.monitors, &tick, &self.core, &self.machine)

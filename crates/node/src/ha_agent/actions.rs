@@ -30,15 +30,17 @@ impl HaAgent {
     }
 
     /// Passes `event` to the core with the existing observation, and returns its decision.
+    /// A witness's reply may raise an alert about the quorum.
     pub(super) fn decide(&mut self, event: CoreEvent) -> CoreDecision {
         let witnesses = self.witnesses;
         if matches!(event, CoreEvent::WitnessReplied { .. }) {
             self.queries.outstanding_replies = self.queries.outstanding_replies.saturating_sub(1);
         }
         let finished_query = self.with_monitors(|monitors, tick, _, _| {
-            monitors.before_core_event(tick, event, witnesses)
+            monitors.count_reply_and_alert(tick, event, witnesses)
         });
         self.note_requested_master_stop(event);
+
         let votes_before = self.core.persistent.held_votes;
         let was_in_grace = self.core.is_in_reelection_grace();
         let mut actions = Vec::new();
@@ -75,33 +77,29 @@ impl HaAgent {
             REPAIR_RESTART_REASON,
         );
         if !self.core.is_paused() {
-            (self.health_problem, self.health_message) = self.describe_health_problem();
-            self.files.update_value("why", Some(&self.health_message));
-            let code = self.health_problem.map(|problem| {
-                code_line(self.classify_health_problem(problem), &self.health_message)
-            });
-            self.files.update_value(HEALTH_CODES, code.as_deref());
+            self.save_health_problem();
         }
 
         if !self.core.externally_controlled {
             self.files.update_value("busy", self.core.has_job().then_some(""));
         }
         self.publish_checkpoint_state();
+
         self.log_state_changes(votes_before.is_none(), !was_in_grace);
         if let Some((_, message)) = &fault_message {
             self.report_new_fault(message);
         }
+
         for action in actions {
             self.execute_action(action, fault_message.is_some());
         }
-        match (finished_query, event) {
-            (Some((WitnessVerb::Seize, count)), CoreEvent::WitnessReplied { query_id, .. }) => {
-                self.on_seize_finished(query_id, &count)
+
+        if let CoreEvent::WitnessReplied { query_id, .. } = event {
+            match finished_query {
+                Some((WitnessVerb::Seize, count)) => self.on_seize_finished(query_id, &count),
+                Some((WitnessVerb::Release, count)) => self.log_vote_release(query_id, &count),
+                _ => {}
             }
-            (Some((WitnessVerb::Release, count)), CoreEvent::WitnessReplied { query_id, .. }) => {
-                self.log_vote_release(query_id, &count)
-            }
-            _ => {}
         }
 
         self.restore_withdrawn_vip();
@@ -111,6 +109,17 @@ impl HaAgent {
                 monitors.after_core_event(tick, core, witnesses, silent)
             });
         }
+    }
+
+    /// Updates the current health problem, and writes its message and status code.
+    fn save_health_problem(&mut self) {
+        (self.health_problem, self.health_message) = self.describe_health_problem();
+        self.files.update_value("why", Some(&self.health_message));
+
+        let code = self
+            .health_problem
+            .map(|problem| code_line(self.classify_health_problem(problem), &self.health_message));
+        self.files.update_value(HEALTH_CODES, code.as_deref());
     }
 
     /// Notifies the core before a tick that mfsmaster was stopped on request, so that its exit does
@@ -153,6 +162,7 @@ impl HaAgent {
                 monitors.on_core_action(tick, action, witnesses)
             });
         }
+
         match action {
             CoreAction::AnswerFence(may_continue) => {
                 self.log_fence_answer(may_continue);

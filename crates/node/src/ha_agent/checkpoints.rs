@@ -73,6 +73,7 @@ impl HaAgent {
         {
             return;
         }
+
         let settings = Arc::clone(&self.settings);
         let backing_disk = Arc::clone(&self.checkpoint_tasks.backing_disk);
         let is_in_use = self.observed.role != DrbdRole::Unknown;
@@ -122,6 +123,7 @@ impl HaAgent {
         if self.checkpoint_tasks.has_started_listener {
             return;
         }
+
         let state = ListenerState {
             settings: Arc::clone(&self.settings),
             backing_disk: Arc::clone(&self.checkpoint_tasks.backing_disk),
@@ -143,6 +145,7 @@ impl HaAgent {
             };
             *self.checkpoint_tasks.data_state.lock().unwrap_or_else(PoisonError::into_inner) =
                 (state, uptime_ms());
+
             self.files.update_value(
                 WITNESS_LIST_OUTDATED_MARKER,
                 self.core.is_witness_list_outdated().then_some(""),

@@ -30,6 +30,14 @@ const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
 /// How long an [`OperatorRequest`] waits for a silent agent. It is short because clients may be
 /// waiting for a switchover.
 const OPERATOR_SILENCE_TIMEOUT_SECS: u32 = 3;
+/// How long a fence request waits for a silent agent.
+const FENCE_SILENCE_TIMEOUT_SECS: u32 = 4;
+/// How long other requests wait for a silent agent.
+const SILENCE_TIMEOUT_SECS: u32 = 30;
+/// How often a request tries to reach an agent that holds the lock but does not listen.
+const CONNECT_ATTEMPTS: u32 = 250;
+const FENCE_CONNECT_ATTEMPTS: u32 = 10;
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs `command` with the arguments that follow its name.
 pub fn run_agent_command(
@@ -128,12 +136,14 @@ fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
     let files = StateFiles::new(settings);
     files.require_disk_not_rolled_back()?;
     steps::record_outdated_disk(settings);
-    if files.exists("was-up")
-        || !files::may_exist(&settings.var_dir.join(CHECKPOINT_FILE))
-        || LocalMachine::new(&settings.proc).read_drbd_state(settings).role() != DrbdRole::Unknown
-    {
+
+    let needs_check = !files.exists("was-up")
+        && files::may_exist(&settings.var_dir.join(CHECKPOINT_FILE))
+        && LocalMachine::new(&settings.proc).read_drbd_state(settings).role() == DrbdRole::Unknown;
+    if !needs_check {
         return Ok(());
     }
+
     match submit_request(settings, ControlRequest::Rollback(RollbackRequest::Check)) {
         // A slow witness may have revealed a rollback after the response.
         (0, _) => files.require_disk_not_rolled_back(),
@@ -177,13 +187,15 @@ fn print_response((status, message): ControlResponse) -> ExitCode {
 /// wait long for that, because the peer claims the votes half a second later. A reconcile request
 /// that exceeds its time limit returns status 1 while the agent continues with it.
 fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
-    let (silence_timeout, attempts) =
-        if request == ControlRequest::Fence { (4, 10) } else { (30, 250) };
+    let is_fence = request == ControlRequest::Fence;
+    let silence_timeout = if is_fence { FENCE_SILENCE_TIMEOUT_SECS } else { SILENCE_TIMEOUT_SECS };
+    let attempts = if is_fence { FENCE_CONNECT_ATTEMPTS } else { CONNECT_ATTEMPTS };
     let max_seconds = if request == ControlRequest::Reconcile {
         settings.promote_timeout + settings.stop_timeout + RECONCILE_EXTRA_WAIT_SECS
     } else {
         u64::MAX
     };
+
     let mut lock = None;
     for _ in 0..attempts {
         match control_socket::send_request(settings, &request, silence_timeout, max_seconds) {
@@ -206,7 +218,7 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
         }
 
         // The holder of the lock is just starting, or accepts no requests.
-        thread::sleep(Duration::from_millis(20));
+        thread::sleep(CONNECT_RETRY_INTERVAL);
     }
 
     let response = startup::handle_request_locally(settings, request);
@@ -371,10 +383,10 @@ fn run_master_exited(settings: &HaSettings) -> ExitCode {
     let exit_description = transitions::record_master_exit(settings);
     let files = StateFiles::new(settings);
     let now = uptime_ms() / 1000;
-    if files.requested_role() != RequestedRole::Master
+    let was_requested = files.requested_role() != RequestedRole::Master
         || files.exists("busy")
-        || files.active_timer("stopping", now).is_some()
-    {
+        || files.active_timer("stopping", now).is_some();
+    if was_requested {
         return ExitCode::SUCCESS;
     }
 

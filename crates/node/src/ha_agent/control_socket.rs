@@ -161,7 +161,7 @@ pub fn send_request(
             Ok(_) if line_buffer == "\n" => {
                 line_buffer = String::new();
                 silent_seconds = 0;
-                heartbeats = heartbeats + 1;
+                heartbeats += 1;
             }
             _ => {
                 let (status, message) = line_buffer

@@ -26,42 +26,13 @@ impl HaAgent {
     /// it. Cached data are used for routine events while no step is running.
     pub(super) fn refresh_observation(&mut self, event: CoreEvent) {
         self.supervision.ping_systemd();
-        // With DRBD 9, an uncached observation starts a process.
-        let is_about_checkpoint = matches!(
-            event,
-            CoreEvent::PeerReplied(_)
-                | CoreEvent::DiskPositionRead(_)
-                | CoreEvent::Notified(Notification::CheckpointSaved(_))
-        );
-        let is_routine = is_about_checkpoint
-            || matches!(
-                event,
-                CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. }
-            );
-        let may_use_cache = is_routine && !self.steps.has_running_step();
-        self.drbd_state = if may_use_cache {
-            self.machine.cached_drbd_state(&self.settings)
-        } else {
-            self.machine.read_drbd_state(&self.settings)
-        };
-        self.supervision.ping_systemd();
-        // A repair makes the disk Primary for a moment, which is no change of role to react to.
-        if self.steps.is_repairing_rollback() {
-            self.drbd_state = Default::default();
-        }
-        if !may_use_cache {
-            self.machine.invalidate_tables();
-        }
-        self.observed = self.machine.observe(&self.settings, &self.drbd_state);
-        // A failed flush ends mfsmaster. The core then demotes this node instead of restarting it,
-        // as after a shutdown of XFS.
-        if self.observed.writable && !self.observed.master_running {
-            self.observed.writable = preload::find_flush_error(&self.settings).is_none();
-        }
+        self.observe_machine(event);
+
         // The files are read after the machine, because a process that changes the machine writes
         // its reason first.
         self.files.load_core_state(&mut self.core, &self.tokens);
         self.follow_checkpoint_of_agent();
+
         // An agent that runs beside a `StateCommand` does not hold the lock between its steps.
         let manual_step_running = !self.steps.is_changing_role()
             && self.files.exists("busy")
@@ -83,21 +54,62 @@ impl HaAgent {
         );
     }
 
+    /// Updates DRBD's state and the observation of the machine.
+    fn observe_machine(&mut self, event: CoreEvent) {
+        // With DRBD 9, an uncached observation starts a process.
+        let is_about_checkpoint = matches!(
+            event,
+            CoreEvent::PeerReplied(_)
+                | CoreEvent::DiskPositionRead(_)
+                | CoreEvent::Notified(Notification::CheckpointSaved(_))
+        );
+        let is_routine = is_about_checkpoint
+            || matches!(
+                event,
+                CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. }
+            );
+        let may_use_cache = is_routine && !self.steps.has_running_step();
+
+        self.drbd_state = if may_use_cache {
+            self.machine.cached_drbd_state(&self.settings)
+        } else {
+            self.machine.read_drbd_state(&self.settings)
+        };
+        self.supervision.ping_systemd();
+        // A repair makes the disk Primary for a moment, which is no change of role to react to.
+        if self.steps.is_repairing_rollback() {
+            self.drbd_state = Default::default();
+        }
+
+        if !may_use_cache {
+            self.machine.invalidate_tables();
+        }
+        self.observed = self.machine.observe(&self.settings, &self.drbd_state);
+
+        // A failed flush ends mfsmaster. The core then demotes this node instead of restarting it,
+        // as after a shutdown of XFS.
+        if self.observed.writable && !self.observed.master_running {
+            self.observed.writable = preload::find_flush_error(&self.settings).is_none();
+        }
+    }
+
     /// Polls mfsmaster's liveness while it should be serving, and adds the result to the
     /// observation.
     fn poll_master_liveness(&mut self) {
         let now = uptime_ms();
         let runtime = &self.core.runtime;
         // The measurement starts over when a hold begins or ends.
-        let was_on_hold =
-            std::mem::replace(&mut self.observation_state.on_hold, now < runtime.hold_until);
+        let on_hold = now < runtime.hold_until;
+        let hold_has_changed = on_hold != self.observation_state.on_hold;
+        self.observation_state.on_hold = on_hold;
+
         let busy = self.core.has_job()
             || self.core.externally_controlled
             || now < runtime.restarting_until;
         let should_probe = runtime.requested_role == RequestedRole::Master
             && self.observed.master_listening
             && !busy
-            && was_on_hold == self.observation_state.on_hold;
+            && !hold_has_changed;
 
         if let Ok(vip) = self.settings.vip.parse::<IpAddr>() {
             let (idle, hung) = self.observation_state.liveness.poll(

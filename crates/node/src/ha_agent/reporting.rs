@@ -16,10 +16,13 @@ use crate::monitors::vote_counts::VoteCount;
 use crate::steps::StepError;
 use crate::{log_message, tick};
 
+/// The shortest time between two alerts about an mfsmaster that hangs.
+const HANG_ALERT_INTERVAL_SECS: u64 = 600;
+
 /// Details that messages need and the core does not know.
 #[derive(Default)]
 pub struct ReportDetails {
-    /// The error of the last step. Empty if it succeeded.
+    /// The error of the last step. `None` if it succeeded.
     pub last_step_error: Option<StepError>,
     /// The reason that an operator gave for declining the election.
     pub decline_reason: String,
@@ -135,7 +138,6 @@ impl HaAgent {
 
     /// Returns the kind and the message of a fault that the core has just raised.
     pub(super) fn describe_fault(&self, cause: FaultCause) -> (FaultKind, String) {
-        let peer = &self.settings.peer;
         let failed = self.report_details.step_error_message();
         let (kind, why) = match cause {
             FaultCause::Declined => {
@@ -168,32 +170,33 @@ impl HaAgent {
             FaultCause::LocalDataStale => {
                 (FaultKind::PeerHasNewerData, self.describe_newer_peer_data())
             }
-            FaultCause::VotesDenied => {
-                let named = self
-                    .monitors
-                    .last_claim_count(self.witnesses)
-                    .is_some_and(|count| count.tally.refused);
-                let advice = "the data here may be older. Repair that disk; if it is lost, run \
-                              mfsctl restore-meta --list";
-                match (self.observed.is_connected(), named) {
-                    (false, _) => (
-                        FaultKind::DataMayBeStale,
-                        format!("the witnesses name {peer}, which may serve already"),
-                    ),
-                    (true, true) => (
-                        FaultKind::PeerDiskMissing,
-                        format!("the witnesses name {peer}, which has no disk now: {advice}"),
-                    ),
-                    (true, false) => (
-                        FaultKind::DataMayBeStale,
-                        format!(
-                            "the witnesses do not answer, and {peer} has no disk now: {advice}"
-                        ),
-                    ),
-                }
-            }
+            FaultCause::VotesDenied => self.describe_denied_votes(),
         };
         (kind, format!("promotion failed: {why}"))
+    }
+
+    /// Returns the kind and the reason of a fault for which the witnesses did not give their votes.
+    fn describe_denied_votes(&self) -> (FaultKind, String) {
+        let peer = &self.settings.peer;
+        let witnesses_name_peer =
+            self.monitors.last_claim_count(self.witnesses).is_some_and(|count| count.tally.refused);
+        let advice = "the data here may be older. Repair that disk; if it is lost, run mfsctl \
+                      restore-meta --list";
+
+        match (self.observed.is_connected(), witnesses_name_peer) {
+            (false, _) => (
+                FaultKind::DataMayBeStale,
+                format!("the witnesses name {peer}, which may serve already"),
+            ),
+            (true, true) => (
+                FaultKind::PeerDiskMissing,
+                format!("the witnesses name {peer}, which has no disk now: {advice}"),
+            ),
+            (true, false) => (
+                FaultKind::DataMayBeStale,
+                format!("the witnesses do not answer, and {peer} has no disk now: {advice}"),
+            ),
+        }
     }
 
     /// Logs a report of the core, and raises an alert for a hanging mfsmaster, a rollback or
@@ -233,7 +236,7 @@ impl HaAgent {
                 if tick::claim_notification_slot(
                     &self.settings.run_dir.join("told-hangs"),
                     uptime_ms() / 1000,
-                    600,
+                    HANG_ALERT_INTERVAL_SECS,
                     "hangs",
                 ) =>
             {
@@ -293,6 +296,7 @@ impl HaAgent {
         let observed = self.observed;
         let before = self.files.runtime_before();
         let runtime = &self.core.runtime;
+
         if std::mem::take(&mut self.report_details.fence_request_unlogged) {
             log_message(&format!(
                 "fence: asked as {}, {}, {}",
@@ -318,6 +322,7 @@ impl HaAgent {
         if runtime.votes_lost_to_peer && !before.votes_lost_to_peer {
             log_message(&format!("a majority of the witnesses names {peer} now"));
         }
+
         let only_local_data = observed.has_diskless_peer()
             || observed.disk == DrbdDiskState::Diskless
             || observed.is_peer_known_stale();

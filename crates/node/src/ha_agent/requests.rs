@@ -154,9 +154,10 @@ impl HaAgent {
 
         let starts_fence = is_fence
             && condition == CompletionCondition::FenceAnswered
-            && !std::mem::replace(&mut self.requests.fence_pending, true);
+            && !self.requests.fence_pending;
         self.requests.waiting.push(PendingRequest { stream, condition, since: uptime_ms() });
         if starts_fence {
+            self.requests.fence_pending = true;
             self.set_high_priority(self.observed.is_primary());
             self.report_details.fence_request_unlogged = true;
             self.dispatch_event(CoreEvent::FenceRequested);
@@ -167,22 +168,10 @@ impl HaAgent {
     /// Executes or refuses the immediate part of `request`, and returns the condition under which
     /// it is complete.
     fn start_request(&mut self, request: ControlRequest) -> CompletionCondition {
-        let observed = self.observed;
         let now = uptime_ms();
         match request {
-            ControlRequest::Fence => {
-                let refusal = self
-                    .files
-                    .read_value("refusal")
-                    .and_then(|centis| centis.parse::<Millis>().ok());
-                if !observed.is_primary()
-                    && refusal.is_some_and(|centis| now / 10 < centis + FENCE_REFUSAL_CACHE_MS / 10)
-                {
-                    immediate_refusal("")
-                } else {
-                    CompletionCondition::FenceAnswered
-                }
-            }
+            ControlRequest::Fence if self.is_fence_refusal_cached(now) => immediate_refusal(""),
+            ControlRequest::Fence => CompletionCondition::FenceAnswered,
             ControlRequest::SeizeVotes => {
                 let failed = (1, "seize: no majority of the witnesses answered".to_owned());
                 self.start_seize(
@@ -211,23 +200,7 @@ impl HaAgent {
                 }
             }
             ControlRequest::ClearFault | ControlRequest::MetadataRestored => {
-                match self.run_command(OperatorCommand::ClearFault, |agent| {
-                    agent.files.save_cleared_faults()
-                }) {
-                    Err(reason) => self.refuse_request("clear-fault", reason),
-                    Ok(()) if request == ControlRequest::ClearFault => {
-                        CompletionCondition::Immediately(success_response(""))
-                    }
-                    // A restore runs this on both masters, so it also succeeds where the core does
-                    // not accept the local metadata.
-                    Ok(()) => self
-                        .start_seize(
-                            OperatorCommand::MetadataRestored,
-                            success_response(""),
-                            success_response(""),
-                        )
-                        .unwrap_or_else(|_| CompletionCondition::StateSaved(success_response(""))),
-                }
+                self.clear_fault(&request)
             }
             ControlRequest::DeclineElection(reason) => {
                 match self.run_command(OperatorCommand::DeclineElection, |agent| {
@@ -262,17 +235,48 @@ impl HaAgent {
                 CompletionCondition::RoleReached
             }
             ControlRequest::MasterExited(description) => {
-                self.report_details.master_exit = Some(description);
-                self.observation_state.masks.mark_master_exit_reported();
-                let was_requested = self.files.active_timer("stopping", now / 1000).is_some();
-                self.dispatch_event(CoreEvent::Notified(if was_requested {
-                    Notification::MasterStopped
-                } else {
-                    Notification::MasterExited
-                }));
+                self.on_master_exited(description, now);
                 CompletionCondition::Immediately(success_response(""))
             }
         }
+    }
+
+    /// Returns whether a standby's recent refusal also answers a new fence request.
+    fn is_fence_refusal_cached(&self, now: Millis) -> bool {
+        let refused_at_centis =
+            self.files.read_value("refusal").and_then(|centis| centis.parse::<Millis>().ok());
+        let is_recent = |centis: Millis| now / 10 < centis + FENCE_REFUSAL_CACHE_MS / 10;
+        !self.observed.is_primary() && refused_at_centis.is_some_and(is_recent)
+    }
+
+    /// Clears the fault. For `MetadataRestored`, also lets the core seize the votes.
+    fn clear_fault(&mut self, request: &ControlRequest) -> CompletionCondition {
+        let cleared = self
+            .run_command(OperatorCommand::ClearFault, |agent| agent.files.save_cleared_faults());
+        if let Err(reason) = cleared {
+            return self.refuse_request("clear-fault", reason);
+        }
+
+        let success = || success_response("");
+        if *request == ControlRequest::ClearFault {
+            return CompletionCondition::Immediately(success());
+        }
+
+        // A restore runs this on both masters, so it also succeeds where the core does not accept
+        // the local metadata.
+        self.start_seize(OperatorCommand::MetadataRestored, success(), success())
+            .unwrap_or_else(|_| CompletionCondition::StateSaved(success()))
+    }
+
+    /// Notifies the core of an exit of mfsmaster that systemd has reported.
+    fn on_master_exited(&mut self, description: String, now: Millis) {
+        self.report_details.master_exit = Some(description);
+        self.observation_state.masks.mark_master_exit_reported();
+
+        let was_requested = self.files.active_timer("stopping", now / 1000).is_some();
+        let notification =
+            if was_requested { Notification::MasterStopped } else { Notification::MasterExited };
+        self.dispatch_event(CoreEvent::Notified(notification));
     }
 
     /// Returns the condition that responds at once with the core's refusal of the command `name`.
@@ -289,8 +293,10 @@ impl HaAgent {
         if self.files.exists("busy") && requested_role == RequestedRole::Master {
             self.core.runtime.requested_role = RequestedRole::Unset;
         }
+
         self.core.set_observation(uptime_ms(), &self.observed);
         let (problem, why) = self.describe_health_problem();
+
         self.core.externally_controlled = externally_controlled;
         self.core.runtime.requested_role = requested_role;
         CompletionCondition::Immediately((u8::from(problem.is_some()), why))
@@ -333,13 +339,11 @@ impl HaAgent {
     /// replied and the core has handled the result.
     pub(super) fn on_seize_finished(&mut self, query_id: u64, count: &VoteCount) {
         let granted = count.tally.granted;
-        if granted
-            && self
-                .requests
-                .waiting
-                .iter()
-                .any(|waiting| matches!(waiting.condition, CompletionCondition::VotesSeized(id, ..) if id == query_id))
-        {
+        let is_awaited = self.requests.waiting.iter().any(|waiting| match waiting.condition {
+            CompletionCondition::VotesSeized(id, ..) => id == query_id,
+            _ => false,
+        });
+        if granted && is_awaited {
             log_message(&format!("votes forced by hand ({} of {})", count.granted, count.total));
         }
 
@@ -358,21 +362,16 @@ impl HaAgent {
     pub(super) fn on_fence_answered(&mut self, may_continue: bool) {
         self.requests.fence_pending = false;
         self.set_high_priority(false);
-        if !may_continue
-            && !self.observed.is_primary()
-            && !self.observed.is_connected()
-            && self.witnesses.members() != 0
-        {
+
+        let is_disconnected_standby = !self.observed.is_primary() && !self.observed.is_connected();
+        if !may_continue && is_disconnected_standby && self.witnesses.members() != 0 {
             self.files.write_value("refusal", &(uptime_ms() / 10).to_string());
         }
 
+        let status = if may_continue { FENCE_GRANTED_STATUS } else { 1 };
         self.requests.advance_conditions(|condition| {
-            (*condition == CompletionCondition::FenceAnswered).then(|| {
-                CompletionCondition::Immediately((
-                    if may_continue { FENCE_GRANTED_STATUS } else { 1 },
-                    String::new(),
-                ))
-            })
+            (*condition == CompletionCondition::FenceAnswered)
+                .then(|| CompletionCondition::Immediately((status, String::new())))
         });
     }
 
@@ -404,6 +403,7 @@ impl HaAgent {
     fn response_if_ready(&self, waiting: &PendingRequest) -> Option<ControlResponse> {
         let waited = uptime_ms().saturating_sub(waiting.since);
         let witnesses_timed_out = waited > 2 * self.core.timeouts.witness + COMPLETION_TIMEOUT_MS;
+
         match &waiting.condition {
             CompletionCondition::Immediately(response) => Some(response.clone()),
             CompletionCondition::FenceAnswered
@@ -426,10 +426,11 @@ impl HaAgent {
             CompletionCondition::VotesSeized(_, _, on_failure) => {
                 witnesses_timed_out.then(|| on_failure.clone())
             }
-            CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0
-                && self.files.is_persistent_state_saved())
-                || witnesses_timed_out)
-                .then(|| success_response("")),
+            CompletionCondition::VotesReleased => {
+                let is_released =
+                    self.queries.outstanding_replies == 0 && self.files.is_persistent_state_saved();
+                (is_released || witnesses_timed_out).then(|| success_response(""))
+            }
             CompletionCondition::HealthKnown => None,
             CompletionCondition::RollbackHandled(request) => {
                 self.rollback_response(*request, waited)
@@ -454,11 +455,14 @@ impl HaAgent {
             log_message(&format!("reconcile: automatic failover is paused ({reason})"));
             return true;
         }
-        if let Some(reason) = reason("serve-on").filter(|_| {
-            self.observed.is_primary()
-                && matches!(self.requested_role, RequestedRole::Backup | RequestedRole::Fault)
-                && !core.persistent.stay_down
-        }) {
+
+        let has_lost_election =
+            matches!(self.requested_role, RequestedRole::Backup | RequestedRole::Fault);
+        let may_serve_on =
+            self.observed.is_primary() && has_lost_election && !core.persistent.stay_down;
+        if let Some(reason) = reason("serve-on")
+            && may_serve_on
+        {
             log_message(&format!("reconcile: keeps serving ({reason})"));
             return true;
         }
@@ -466,9 +470,12 @@ impl HaAgent {
         let vip_misplaced = self.observed.has_vip != self.observed.is_primary()
             && self.requested_role != RequestedRole::Unset
             && waited < COMPLETION_TIMEOUT_MS;
-        !core.externally_controlled
-            && !vip_misplaced
-            && (core.has_requested_role()
-                || (self.requested_role == RequestedRole::Master && reason("fault").is_some()))
+        if core.externally_controlled || vip_misplaced {
+            return false;
+        }
+
+        let is_blocked_by_fault =
+            || self.requested_role == RequestedRole::Master && reason("fault").is_some();
+        core.has_requested_role() || is_blocked_by_fault()
     }
 }

@@ -14,6 +14,18 @@ use crate::machine::{liveness, uptime_ms};
 use crate::tick::BackgroundTask;
 use crate::volume_view;
 
+const MIN_BACKOFF_MS: Millis = 60_000;
+const MAX_BACKOFF_MS: Millis = 3_600_000;
+/// The time without a restart of keepalived after which the backoff starts over.
+const BACKOFF_RESET_MS: Millis = 900_000;
+/// The core requests a restart once a minute, and a tick may come slightly early.
+const EARLY_TICK_MARGIN_MS: Millis = 1_000;
+/// How often the kernel log is read while DRBD is `StandAlone`.
+const KERNEL_LOG_INTERVAL_MS: Millis = 600_000;
+/// How long a promotion waits for the peer before it checks whether the peer is saving.
+const FIRST_PEER_SAVE_CHECK_MS: Millis = 2_000;
+const PEER_SAVE_CHECK_INTERVAL_MS: Millis = 5_000;
+
 /// The timers and background tasks of the checks in this module.
 #[derive(Default)]
 pub struct RetryState {
@@ -50,13 +62,14 @@ impl RestartBackoff {
         if now < self.next_attempt_at {
             return false;
         }
-        self.delay = if now >= self.next_attempt_at + 900_000 {
-            60_000
+
+        let was_quiet = now >= self.next_attempt_at + BACKOFF_RESET_MS;
+        self.delay = if was_quiet {
+            MIN_BACKOFF_MS
         } else {
-            (self.delay * 2).clamp(60_000, 3_600_000)
+            (self.delay * 2).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS)
         };
-        // The core requests this once a minute, and a tick may come slightly early.
-        self.next_attempt_at = now + self.delay - 1_000;
+        self.next_attempt_at = now + self.delay - EARLY_TICK_MARGIN_MS;
         true
     }
 }
@@ -95,7 +108,7 @@ impl HaAgent {
                 self.files.remove(SAVED_CAUSE_FILE);
             }
         } else if now >= self.retries.next_kernel_log_check_at {
-            self.retries.next_kernel_log_check_at = now + 600_000;
+            self.retries.next_kernel_log_check_at = now + KERNEL_LOG_INTERVAL_MS;
             let settings = Arc::clone(&self.settings);
             self.retries.kernel_log_task.spawn_if_idle(move || {
                 read_standalone_cause(&settings);
@@ -109,10 +122,12 @@ impl HaAgent {
     pub(super) fn check_peer_save_progress(&mut self) {
         let now = uptime_ms();
         if !self.core.is_waiting_for_peer_demotion() {
-            self.retries.next_peer_save_check_at = now + 2_000;
-            self.retries.last_received.lock().into_iter().for_each(|mut received| *received = None);
+            self.retries.next_peer_save_check_at = now + FIRST_PEER_SAVE_CHECK_MS;
+            if let Ok(mut received) = self.retries.last_received.lock() {
+                *received = None;
+            }
         } else if now >= self.retries.next_peer_save_check_at {
-            self.retries.next_peer_save_check_at = now + 5_000;
+            self.retries.next_peer_save_check_at = now + PEER_SAVE_CHECK_INTERVAL_MS;
             let settings = Arc::clone(&self.settings);
             let sender = self.sender.clone();
             let last_received = Arc::clone(&self.retries.last_received);
@@ -127,7 +142,9 @@ impl HaAgent {
                         liveness::is_master_responding(SocketAddr::new(vip, settings.master_port))
                     })
                 };
-                if previous.is_some_and(|previous| previous != received) && !peer_serves() {
+
+                let peer_sends_data = previous.is_some_and(|previous| previous != received);
+                if peer_sends_data && !peer_serves() {
                     let _ = sender.send(AgentMessage::ForCore(CoreEvent::Notified(
                         Notification::PeerSavingMetadata,
                     )));

@@ -74,23 +74,36 @@ impl HaAgent {
         request: RollbackRequest,
         waited: Millis,
     ) -> Option<ControlResponse> {
-        if matches!(request, RollbackRequest::Discard | RollbackRequest::Keep) {
-            let (ended_at, response) = self.repair_outcome.as_ref()?;
-            return (self.files.is_persistent_state_saved()
-                || uptime_ms() >= ended_at + SAVE_TIMEOUT_MS)
-                .then(|| response.clone());
-        }
-        if request == RollbackRequest::FinalCheckpoint {
-            if self.core.has_final_checkpoint() {
-                return Some((0, String::new()));
+        match request {
+            RollbackRequest::Discard | RollbackRequest::Keep => {
+                let (ended_at, response) = self.repair_outcome.as_ref()?;
+                let may_respond = self.files.is_persistent_state_saved()
+                    || uptime_ms() >= ended_at + SAVE_TIMEOUT_MS;
+                may_respond.then(|| response.clone())
             }
-            return (waited >= FINAL_CHECKPOINT_TIMEOUT_MS)
-                .then(|| (1, "no other node has confirmed it in time".to_owned()));
+            RollbackRequest::FinalCheckpoint if self.core.has_final_checkpoint() => {
+                Some((0, String::new()))
+            }
+            RollbackRequest::FinalCheckpoint => {
+                let has_timed_out = waited >= FINAL_CHECKPOINT_TIMEOUT_MS;
+                has_timed_out.then(|| (1, "no other node has confirmed it in time".to_owned()))
+            }
+            RollbackRequest::Check | RollbackRequest::CompareDisk => {
+                self.rollback_check_response(request, waited)
+            }
         }
+    }
 
+    /// Returns the response to `Check` or `CompareDisk`, or `None` if it has to wait longer.
+    fn rollback_check_response(
+        &self,
+        request: RollbackRequest,
+        waited: Millis,
+    ) -> Option<ControlResponse> {
         if self.core.has_passed_rollback_check() {
             return Some((0, String::new()));
         }
+
         let is_rolled_back = self.core.persistent.rolled_back_offset.is_some();
         let reason = match self.core.runtime.rollback_check.trusted_position {
             _ if is_rolled_back => StatusEvent::DiskRolledBack.message(),
@@ -100,6 +113,7 @@ impl HaAgent {
                 "neither the peer nor a majority of the witnesses has answered the rollback check"
             }
         };
+
         let timeout = if request == RollbackRequest::Check {
             CHECK_TIMEOUT_MS
         } else {

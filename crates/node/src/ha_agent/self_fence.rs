@@ -13,6 +13,11 @@ use super::HaAgent;
 use crate::subprocess::try_spawn_thread;
 use crate::{alert, log_message, subprocess};
 
+/// How long the reason gets to reach the disk before the reboot.
+const RECORDING_TIME: Duration = Duration::from_millis(500);
+const SYSRQ_WAIT_SECS: u32 = 5;
+const REBOOT_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
 impl HaAgent {
     /// Records the cause and reboots this machine at once, without a shutdown. Returns only if
     /// self-fencing is disabled or the reboot fails; a failed demotion then starts over.
@@ -28,6 +33,22 @@ impl HaAgent {
             RebootCause::DemotionFailed => format!("cannot release the volume: {failed}"),
         };
 
+        self.log_and_alert_self_fence(reason);
+        if self.settings.self_fence {
+            self.reboot_immediately();
+        } else {
+            log_message("SELF-FENCE: switched off by the settings");
+        }
+
+        if cause == RebootCause::DemotionFailed {
+            self.queued_events.push_back(CoreEvent::Notified(Notification::SelfFenceSkipped));
+            self.requests.complete_role_requests();
+        }
+    }
+
+    /// Writes the reason to the journal, to `self-fence.log` and to an alert that survives the
+    /// reboot.
+    fn log_and_alert_self_fence(&self, reason: String) {
         // Neither the journal nor a hanging disk may delay the reboot.
         let message = format!("SELF-FENCE: {reason}");
         let file = self.settings.var_dir.join("self-fence.log");
@@ -44,29 +65,26 @@ impl HaAgent {
             alert::persist_self_fence_alert(&format!("fenced itself and reboots: {reason}"));
         });
 
-        thread::sleep(Duration::from_millis(500));
-        if self.settings.self_fence {
-            let _ = fs::write(self.settings.proc.join("sys/kernel/sysrq"), "1\n");
-            let _ = fs::write(self.settings.proc.join("sysrq-trigger"), "b\n");
-            // This point is reached only on a kernel without SysRq.
-            for _ in 0..5 {
-                self.requests.send_heartbeats();
-                self.supervision.ping_systemd();
-                thread::sleep(Duration::from_secs(1));
-            }
-            // systemd must not interrupt this. The lease and the watchdog device may expire.
-            let deadline = Instant::now() + Duration::from_secs(30);
-            let _ = subprocess::run_while(Command::new("reboot").args(["-f", "-f"]), || {
-                self.supervision.ping_systemd();
-                Instant::now() < deadline
-            });
-        } else {
-            log_message("SELF-FENCE: switched off by the settings");
+        thread::sleep(RECORDING_TIME);
+    }
+
+    /// Reboots through SysRq, or else with `reboot`. Returns only if both fail.
+    fn reboot_immediately(&mut self) {
+        let _ = fs::write(self.settings.proc.join("sys/kernel/sysrq"), "1\n");
+        let _ = fs::write(self.settings.proc.join("sysrq-trigger"), "b\n");
+
+        // This point is reached only on a kernel without SysRq.
+        for _ in 0..SYSRQ_WAIT_SECS {
+            self.requests.send_heartbeats();
+            self.supervision.ping_systemd();
+            thread::sleep(Duration::from_secs(1));
         }
 
-        if cause == RebootCause::DemotionFailed {
-            self.queued_events.push_back(CoreEvent::Notified(Notification::SelfFenceSkipped));
-            self.requests.complete_role_requests();
-        }
+        // systemd must not interrupt this. The lease and the watchdog device may expire.
+        let deadline = Instant::now() + REBOOT_COMMAND_TIMEOUT;
+        let _ = subprocess::run_while(Command::new("reboot").args(["-f", "-f"]), || {
+            self.supervision.ping_systemd();
+            Instant::now() < deadline
+        });
     }
 }

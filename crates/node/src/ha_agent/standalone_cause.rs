@@ -44,10 +44,12 @@ pub(super) fn read_standalone_cause(settings: &HaSettings) -> Option<StandAloneC
         subprocess::run_with_timeout(Duration::from_secs(10), &mut Command::new("dmesg"))
             .unwrap_or_default();
     let logged = parse_standalone_cause(&kernel_log, &settings.resource, &settings.minor);
+
     let path = settings.run_dir.join(SAVED_CAUSE_FILE);
     if let Some((_, text)) = SAVED_CAUSES.into_iter().find(|(cause, _)| Some(*cause) == logged) {
         let _ = files::write_atomically(&path, text);
     }
+
     logged.or_else(|| {
         let saved = files::read_first_line(&path)?;
         SAVED_CAUSES.into_iter().find(|(_, text)| *text == saved).map(|(cause, _)| cause)
@@ -77,6 +79,7 @@ fn parse_standalone_cause(
     });
     let start_state = start.and_then(|index| new_connection_state(lines.get(index)?));
     let attempt = lines.get(start.unwrap_or(0)..)?;
+
     let Some(end) = attempt
         .iter()
         .position(|line| new_connection_state(line) == Some(DrbdConnectionState::Disconnecting))
@@ -97,6 +100,7 @@ fn parse_standalone_cause(
         Some(state) if state.is_drbd9_connecting() => contains(before_end, &["Handshake to peer"]),
         _ => false,
     };
+
     Some(if contains(attempt, &COMMAND_TAGS) {
         StandAloneCause::Disconnected
     } else if contains(before_end, &["bind before connect failed", "bind before listen failed"]) {

@@ -19,6 +19,14 @@ use crate::state_files::{self, StateFiles};
 use crate::supervision::AgentSupervision;
 use crate::{disk_worker, files, journal, log_message, memory_protection, steps, witness_client};
 
+/// How long a command waits for its writes and steps before it exits.
+const EXIT_WORK_WAIT_MS: Millis = 5_000;
+/// How long a command waits for the remaining witnesses before it exits.
+const EXIT_REPLY_WAIT_MS: Millis = 2_000;
+const FENCE_EXIT_REPLY_WAIT_MS: Millis = 300;
+const EXIT_POLL_INTERVAL_MS: Millis = 50;
+const WATCH_RENEWAL_INTERVAL_MS: Millis = 60_000;
+
 /// The threads that listen on the agent's control socket and on its wake-up pipe.
 #[derive(Default)]
 pub struct ControlEndpoints {
@@ -122,15 +130,20 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
     // The state is still being written, and votes released. DRBD waits for this process to exit, so
     // a successful fence request hardly waits for witnesses that it does not need.
     let started_at = uptime_ms();
-    let witness_wait = if response.0 == control_socket::FENCE_GRANTED_STATUS { 300 } else { 2_000 };
+    let witness_wait = if response.0 == control_socket::FENCE_GRANTED_STATUS {
+        FENCE_EXIT_REPLY_WAIT_MS
+    } else {
+        EXIT_REPLY_WAIT_MS
+    };
     let has_pending_work = |agent: &HaAgent, elapsed: Millis| {
-        (elapsed < 5_000
-            && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step()))
-            || (elapsed < witness_wait && agent.queries.outstanding_replies > 0)
+        let awaits_own_work = elapsed < EXIT_WORK_WAIT_MS
+            && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step());
+        let awaits_witnesses = elapsed < witness_wait && agent.queries.outstanding_replies > 0;
+        awaits_own_work || awaits_witnesses
     };
 
     while has_pending_work(&agent, uptime_ms() - started_at) {
-        agent.next_tick_at = uptime_ms() + 50;
+        agent.next_tick_at = uptime_ms() + EXIT_POLL_INTERVAL_MS;
         agent.run_once();
     }
     response
@@ -214,6 +227,7 @@ impl HaAgent {
         else {
             return;
         };
+
         let modified_at = |file| fs::metadata(file).and_then(|file| file.modified()).ok();
         if modified_at(self.settings.var_dir.join("holding"))
             <= modified_at(self.settings.run_dir.join("alone"))
@@ -233,7 +247,9 @@ impl HaAgent {
         };
         let needs_socket = has_ended(&self.endpoints.socket) || !self.files.exists("socket");
         let needs_pipe = has_ended(&self.endpoints.pipe) || !self.files.exists("wake");
-        if needs_socket || needs_pipe || now >= self.endpoints.checked_at + 60_000 {
+        let is_renewal_due = now >= self.endpoints.checked_at + WATCH_RENEWAL_INTERVAL_MS;
+
+        if needs_socket || needs_pipe || is_renewal_due {
             self.endpoints.checked_at = now;
             let _ = fs::create_dir_all(&self.settings.run_dir);
             state_files::prepare_run_directory(&self.settings);

@@ -96,21 +96,19 @@ impl HaAgent {
         }
 
         // An mfsmaster that hangs would ignore a request to stop, so it is marked to be killed.
-        if step == FailoverStep::KillMaster
-            || (step == FailoverStep::StopMaster
-                && (self.observed.master_hung
-                    || self.observation_state.master_idle_for >= KILL_IF_IDLE_FOR_MS))
-        {
-            self.files.write_value(
-                "hung",
-                &(uptime_ms().saturating_sub(self.observation_state.master_idle_for) / 1000)
-                    .to_string(),
-            );
+        let idle_for = self.observation_state.master_idle_for;
+        let master_hangs = self.observed.master_hung || idle_for >= KILL_IF_IDLE_FOR_MS;
+        if step == FailoverStep::KillMaster || (step == FailoverStep::StopMaster && master_hangs) {
+            let idle_since = uptime_ms().saturating_sub(idle_for) / 1000;
+            self.files.write_value("hung", &idle_since.to_string());
         }
 
-        self.steps.vip_withdrawn = (self.steps.vip_withdrawn || step == FailoverStep::RemoveVip)
-            && self.observed.is_primary()
-            && step != FailoverStep::AddVip;
+        let is_vip_removed = match step {
+            FailoverStep::RemoveVip => true,
+            FailoverStep::AddVip => false,
+            _ => self.steps.vip_withdrawn,
+        };
+        self.steps.vip_withdrawn = is_vip_removed && self.observed.is_primary();
 
         // Restoring a lost virtual IP is not a change of role either.
         let in_place = self.steps.repair_restart_running
@@ -162,24 +160,27 @@ impl HaAgent {
         }
 
         self.steps.role_change.on_step_finished(step, succeeded, &self.settings);
-        if self.steps.repair_restart_running
-            && (step == FailoverStep::StartMaster
-                || (step == FailoverStep::StopMaster && !succeeded))
-        {
+        let ends_restart =
+            step == FailoverStep::StartMaster || (step == FailoverStep::StopMaster && !succeeded);
+        if self.steps.repair_restart_running && ends_restart {
             self.steps.repair_restart_running = false;
             self.files.remove("mending");
-            let settings = Arc::clone(&self.settings);
-            let _ = succeeded
-                && try_spawn_thread(move || after_full::verify_after_restart(&settings)).is_ok();
+            if succeeded {
+                let settings = Arc::clone(&self.settings);
+                let _ = try_spawn_thread(move || after_full::verify_after_restart(&settings));
+            }
         }
 
         self.report_rollback_repair(step, &result);
         self.report_details.last_step_error = result.err();
+
         // A failed step of a role change is reported by the resulting fault or self-fence.
+        let is_abandoned_start =
+            step == FailoverStep::StartMaster && !self.core.is_starting_master();
+        let is_reported_by_core =
+            is_role_change_step(step) && self.core.has_job() && !is_abandoned_start;
         if let Some(error) = &self.report_details.last_step_error
-            && (!is_role_change_step(step)
-                || !self.core.has_job()
-                || (step == FailoverStep::StartMaster && !self.core.is_starting_master()))
+            && !is_reported_by_core
         {
             log_message(&error.to_string());
         }
@@ -202,6 +203,7 @@ impl HaAgent {
             && observed.master_listening
             && !core.has_job()
             && !core.is_fence_pending();
+
         if should_have_vip
             && !observed.has_vip
             && core.has_right_to_serve()
@@ -221,6 +223,7 @@ impl HaAgent {
             && self.observed.master_listening;
         let is_idle =
             !self.core.has_job() && !self.steps.has_running_step() && !self.core.is_paused();
+
         if is_active
             && is_idle
             && self.files.exists("mend")

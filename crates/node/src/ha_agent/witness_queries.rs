@@ -18,6 +18,7 @@ use crate::witness_client::{self, WitnessRequest};
 /// The longest wait for a witness if no thread can be started, so that the event loop itself has to
 /// wait.
 const INLINE_REQUEST_TIMEOUT_MS: Millis = 1_000;
+const HIGH_PRIORITY_NICENESS: i32 = -15;
 
 /// The witnesses' addresses, and the agent's record of the requests in flight.
 #[derive(Default)]
@@ -68,6 +69,7 @@ impl HaAgent {
         self.queries.outstanding_replies += 1;
         let witnesses = self.witnesses;
         self.with_monitors(|monitors, tick, _, _| monitors.on_core_action(tick, action, witnesses));
+
         let Some(address) = self.queries.addresses.get(usize::from(witness)).copied() else {
             return self.queued_events.push_back(CoreEvent::WitnessReplied {
                 query_id,
@@ -76,27 +78,8 @@ impl HaAgent {
             });
         };
 
-        match verb {
-            WitnessVerb::Claim | WitnessVerb::Seize => {
-                // The token's text is generated now, because witnesses order claims by the uptime
-                // in it.
-                let token_text = self.tokens.text_for(token);
-                // The agent script of an earlier version may still be running, and would release
-                // these votes as left over.
-                if self.mode != AgentMode::Daemon {
-                    self.files
-                        .write_value("claiming", &format!("{} {token_text}", uptime_ms() / 1000));
-                }
-            }
-            WitnessVerb::Release if self.queries.last_held_token == Some(token) => {
-                self.queries.release_query_id = Some(query_id)
-            }
-            _ => {}
-        }
+        self.record_query(query_id, verb, token);
 
-        if verb == WitnessVerb::Seize {
-            self.queries.seize_query_id = Some(query_id);
-        }
         let settings = Arc::clone(&self.settings);
         let tokens = Arc::clone(&self.tokens);
         let sender = self.sender.clone();
@@ -126,9 +109,10 @@ impl HaAgent {
                 witness,
                 reply,
             }));
-            if verb == WitnessVerb::ReportInSync
-                && matches!(reply, WitnessReply::Answered { held_by_other: true, .. })
-            {
+
+            let names_other_master =
+                matches!(reply, WitnessReply::Answered { held_by_other: true, .. });
+            if verb == WitnessVerb::ReportInSync && names_other_master {
                 witness_client::clear_vote_of_former_master(
                     address,
                     timeout,
@@ -137,9 +121,35 @@ impl HaAgent {
                 );
             }
         };
+
         let send_inline = send.clone();
         if try_spawn_thread(move || send(timeout)).is_err() {
             send_inline(timeout.min(INLINE_REQUEST_TIMEOUT_MS));
+        }
+    }
+
+    /// Records a claim, a seizure or a release of the votes before it is sent.
+    fn record_query(&mut self, query_id: u64, verb: WitnessVerb, token: VoteToken) {
+        match verb {
+            WitnessVerb::Claim | WitnessVerb::Seize => {
+                // The token's text is generated now, because witnesses order claims by the uptime
+                // in it.
+                let token_text = self.tokens.text_for(token);
+                // The agent script of an earlier version may still be running, and would release
+                // these votes as left over.
+                if self.mode != AgentMode::Daemon {
+                    self.files
+                        .write_value("claiming", &format!("{} {token_text}", uptime_ms() / 1000));
+                }
+            }
+            WitnessVerb::Release if self.queries.last_held_token == Some(token) => {
+                self.queries.release_query_id = Some(query_id)
+            }
+            _ => {}
+        }
+
+        if verb == WitnessVerb::Seize {
+            self.queries.seize_query_id = Some(query_id);
         }
     }
 
@@ -155,7 +165,7 @@ impl HaAgent {
         if let Some(normal) = normal {
             let _ = rustix::process::setpriority_process(
                 None,
-                if raised { normal.min(-15) } else { normal },
+                if raised { normal.min(HIGH_PRIORITY_NICENESS) } else { normal },
             );
         }
         self.queries.normal_niceness = normal.filter(|_| raised);

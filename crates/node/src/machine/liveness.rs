@@ -122,7 +122,8 @@ impl LivenessMonitor {
 
         let idle = now.saturating_sub(self.active_at);
         let sample = machine.find_master_pid().and_then(|pid| machine.scheduler_state(pid));
-        let (Some(sample), previous) = (sample, self.last_sample) else { return (idle, false) };
+        let previous = self.last_sample;
+        let Some(sample) = sample else { return (idle, false) };
         match previous {
             Some((at, previous_sample))
                 if previous_sample == sample && now < at + MIN_SAMPLE_INTERVAL_MS => {}

@@ -57,8 +57,9 @@ impl AgentMonitors {
         transitions::report_end_of_refusals(tick);
     }
 
-    /// Reports changes of the replication, of the node's role and of mfsmaster. Called after the
-    /// core has handled an event.
+    /// Starts the operator's command for the virtual IP if it is due, and raises alerts for changes
+    /// of the replication, of the node's role and of mfsmaster. Called after the core has handled
+    /// an event.
     pub fn after_core_event(
         &mut self,
         tick: &TickContext,
@@ -72,9 +73,13 @@ impl AgentMonitors {
         self.master.report_changes(tick, core.runtime.master_restarted_at, master_unanswered_for);
     }
 
-    /// Counts a witness's reply before the core handles it. Returns the verb and the count of the
-    /// query once all witnesses have replied, and `None` for any other event.
-    pub fn before_core_event(
+    /// Counts a witness's reply before the core handles it, and raises an alert if the replies to
+    /// an in-sync report show that the quorum is lost or back. A fence request discards the count
+    /// of the last claim.
+    ///
+    /// Returns the verb and the count of the query once all witnesses have replied, and `None` for
+    /// any other event.
+    pub fn count_reply_and_alert(
         &mut self,
         tick: &TickContext,
         event: CoreEvent,
@@ -83,6 +88,7 @@ impl AgentMonitors {
         if event == CoreEvent::FenceRequested {
             self.vote_counter.clear_last_claim();
         }
+
         let CoreEvent::WitnessReplied { query_id, witness, reply } = event else { return None };
         let (verb, count) = self.vote_counter.record_reply(
             query_id,
@@ -91,6 +97,7 @@ impl AgentMonitors {
             witnesses,
             tick.observation.is_primary(),
         )?;
+
         if verb == WitnessVerb::ReportInSync {
             vote_counts::report_witness_quorum(tick, &count);
         }
@@ -102,8 +109,8 @@ impl AgentMonitors {
         self.vote_counter.last_claim_count(witnesses, false)
     }
 
-    /// Registers a query that the core has started, or reports its answer to a fence request or a
-    /// change of health.
+    /// Registers a query that the core has started, or raises the alert for its answer to a fence
+    /// request or a change of health.
     pub fn on_core_action(
         &mut self,
         tick: &TickContext,

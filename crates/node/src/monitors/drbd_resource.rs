@@ -107,12 +107,13 @@ impl DrbdResourceMonitor {
 
         let settings = Arc::clone(tick.settings);
         let failed = Arc::clone(&self.unit_failed);
-        self.next_check_at = tick.now
-            + if state == ResourceAvailability::Down {
-                UNIT_CHECK_INTERVAL_SECS
-            } else {
-                DISK_CHECK_INTERVAL_SECS
-            };
+        let delay = if state == ResourceAvailability::Down {
+            UNIT_CHECK_INTERVAL_SECS
+        } else {
+            DISK_CHECK_INTERVAL_SECS
+        };
+        self.next_check_at = tick.now + delay;
+
         if state == ResourceAvailability::Diskless {
             if settings.run_dir.join(NO_DISK_YET_MARKER).exists() {
                 self.task.spawn_if_idle(move || attach_late_disk(&settings));
@@ -132,17 +133,19 @@ impl DrbdResourceMonitor {
     fn on_availability_changed(&mut self, tick: &TickContext, state: ResourceAvailability) {
         let was_up = tick.settings.run_dir.join("was-up");
         let cause_recorded = tick.files.read_value("was-up").is_some();
-        self.next_check_at = tick.now
-            + if state == ResourceAvailability::Down {
-                SETTLING_TIME_SECS
-            } else {
-                DISK_CHECK_INTERVAL_SECS
-            };
+        let delay = if state == ResourceAvailability::Down {
+            SETTLING_TIME_SECS
+        } else {
+            DISK_CHECK_INTERVAL_SECS
+        };
+        self.next_check_at = tick.now + delay;
+
         self.taken_down_by_upgrade = false;
         self.unit_failed.store(false, Ordering::Relaxed);
         if state == ResourceAvailability::Up {
             tick.files.remove(NO_DISK_YET_MARKER);
         }
+
         if state != ResourceAvailability::Down {
             if cause_recorded {
                 let _ = fs::write(was_up, "");

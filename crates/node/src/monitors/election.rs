@@ -45,20 +45,26 @@ impl ElectionMonitor {
         let marker_address = &tick.settings.election_address;
         let must_wait =
             tick.busy || paused || tick.files.active_timer("serve-on", tick.now).is_some();
-        if !matches!(tick.requested_role, RequestedRole::Backup | RequestedRole::Fault)
-            || marker_address.is_empty()
-            || must_wait
-            || !has_address(marker_address)
-        {
-            self.suspect_role = None;
-        } else if self.suspect_role.replace(tick.requested_role) != Some(tick.requested_role) {
-            // A single check may fall between the election and its notification.
-        } else if tick.observation.is_connected()
-            && tick.volume.peer_role == DrbdResourceRole::Primary
-        {
+        let is_recorded_as_standby =
+            matches!(tick.requested_role, RequestedRole::Backup | RequestedRole::Fault);
+        let is_suspect = is_recorded_as_standby
+            && !marker_address.is_empty()
+            && !must_wait
+            && has_address(marker_address);
+        let previous_suspect = self.suspect_role.take();
+        if !is_suspect {
+            return;
+        }
+
+        // A single check may fall between the election and its notification.
+        if previous_suspect != Some(tick.requested_role) {
+            self.suspect_role = Some(tick.requested_role);
+            return;
+        }
+
+        if tick.observation.is_connected() && tick.volume.peer_role == DrbdResourceRole::Primary {
             // keepalived 1 leaves its address behind when it is killed. This node was not elected
             // while the peer serves.
-            self.suspect_role = None;
             let cidr = format!("{marker_address}/32");
             let marker_address = marker_address.clone();
             self.task.spawn_if_idle(move || {
@@ -71,7 +77,6 @@ impl ElectionMonitor {
                 ));
             });
         } else {
-            self.suspect_role = None;
             let previous_role =
                 if tick.requested_role == RequestedRole::Backup { "backup" } else { "fault" };
             tick.files.write_value("wish", "master");

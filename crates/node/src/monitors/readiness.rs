@@ -7,43 +7,37 @@
 mod arp_owners;
 mod fence_path;
 mod query_cache;
+mod services;
+mod volume;
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Read;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-use std::process::Command;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
 
-use agent_status::{VolumeProblem, code_line};
-use drbd_state::{DrbdDataState, DrbdResourceRole};
+use drbd_state::DrbdResourceRole;
 use failover_core::{DrbdRole, RequestedRole};
 
 use self::arp_owners::{has_at_most_one_owner, list_owners_with_arping};
-use self::query_cache::QueryCache;
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::drbd::DrbdResourceState;
-use crate::machine::{
-    LocalMachine, config, find_mount_source, read_listening_sockets, unit_has_processes, uptime_ms,
-};
-use crate::monitors::drbd_resource;
+use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::vote_counts::{count_answering_witnesses, query_vote_holders};
 use crate::settings::HaSettings;
 use crate::start::trial;
 use crate::state_files::codes::{READINESS_CODES, write_codes};
-use crate::state_files::read_requested_role_name;
-use crate::subprocess::{run_in_thread_with_timeout, run_with_timeout};
 use crate::tick::{BackgroundTask, TickContext, claim_notification_slot};
-use crate::{files, log_message, neighbours, start};
+use crate::{files, log_message, neighbours};
 
 const SECONDS_PER_DAY: u64 = 86_400;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-
-static MASTER_UNIT_CACHE: QueryCache = QueryCache::new();
-static BACKING_DISK_CACHE: QueryCache = QueryCache::new();
-/// The sector size of a backing disk that does not report it to an ioctl.
-static SECTOR_SIZE_CACHE: QueryCache = QueryCache::new();
+const FIRST_CHECK_DELAY_SECS: u64 = 5;
+const CHECK_INTERVAL_SECS: u64 = 60;
+/// The interval after a check that has found a problem.
+const RECHECK_INTERVAL_SECS: u64 = 20;
+/// How long keepalived may stay out of elections on a healthy node.
+const KEEPALIVED_STUCK_SECS: u64 = 15;
+/// How long a check that is running in the background may take to write its result.
+const LATE_RESULT_SECS: u64 = 120;
 
 /// Schedules the readiness checks of a standby.
 #[derive(Default)]
@@ -65,7 +59,7 @@ impl ReadinessMonitor {
             self.next_check_at = None;
             self.keepalived_stuck_since = None;
             // A check that was still running in the background may write the file later.
-            if tick.now < *self.remove_result_until.get_or_insert(tick.now + 120) {
+            if tick.now < *self.remove_result_until.get_or_insert(tick.now + LATE_RESULT_SECS) {
                 tick.files.remove("ready");
                 tick.files.remove(READINESS_CODES);
             }
@@ -73,22 +67,24 @@ impl ReadinessMonitor {
         }
 
         self.remove_result_until = None;
-        let keepalived_stuck = matches!(
+        let is_out_of_elections = matches!(
             tick.requested_role,
             RequestedRole::Unset | RequestedRole::Fault | RequestedRole::Stop
-        ) && tick.healthy
-            && tick.files.active_pause(tick.now).is_none();
-        let since = keepalived_stuck.then(|| self.keepalived_stuck_since.unwrap_or(tick.now));
+        );
+        let seems_stuck =
+            is_out_of_elections && tick.healthy && tick.files.active_pause(tick.now).is_none();
+        let since = seems_stuck.then(|| self.keepalived_stuck_since.unwrap_or(tick.now));
         self.keepalived_stuck_since = since;
 
-        let keepalived_stuck = since.is_some_and(|since| tick.now >= since + 15);
-        let due_at = self.next_check_at.get_or_insert(tick.now + 5);
-        // A problem is checked again sooner.
-        let recheck_early = tick.now + 40 >= *due_at
-            && tick.now < *due_at
+        let keepalived_stuck = since.is_some_and(|since| tick.now >= since + KEEPALIVED_STUCK_SECS);
+
+        let due_at = self.next_check_at.get_or_insert(tick.now + FIRST_CHECK_DELAY_SECS);
+        let is_due = tick.now >= *due_at;
+        let is_recheck_due = !is_due
+            && tick.now + (CHECK_INTERVAL_SECS - RECHECK_INTERVAL_SECS) >= *due_at
             && !read_recorded_problems(tick.settings).is_empty();
-        if !tick.busy && (tick.now >= *due_at || recheck_early) {
-            *due_at = tick.now + 60;
+        if !tick.busy && (is_due || is_recheck_due) {
+            *due_at = tick.now + CHECK_INTERVAL_SECS;
             let settings = Arc::clone(tick.settings);
             let drbd_state = tick.volume.clone();
             self.task.spawn_if_idle(move || {
@@ -114,14 +110,16 @@ fn check_readiness(
     let mut problems = ReadinessProblems::default();
     problems.check_services(settings, keepalived_stuck);
     problems.check_master_can_start(settings);
+    problems.check_master_ports(settings);
     problems.check_state_directories(settings);
-    problems.check_volume(settings, drbd_state);
+    problems.check_mount_prerequisites(settings);
+    problems.check_backing_disk(settings, drbd_state);
     if let Err(reason) = fence_path::check_fence_path(settings) {
         problems.add("fence", &format!("DRBD could not call the fence handler: {reason}"));
     }
-
     problems.check_witness_quorum(settings);
     problems.check_vip_conflict(settings, drbd_state);
+
     let now = uptime_ms() / 1000;
     let result_file = settings.run_dir.join("ready");
     let previous = read_recorded_problems(settings);
@@ -178,114 +176,6 @@ impl ReadinessProblems {
         self.lines.push(format!("{kind} {reason}"));
     }
 
-    /// Records a problem of the metadata volume, with the code by which mfsctl chooses its advice.
-    fn add_volume_problem(&mut self, problem: VolumeProblem, message: &str) {
-        self.add("volume", message);
-        self.codes.push(code_line(problem, &files::to_single_line(message)));
-    }
-
-    /// Checks that the HA agent and keepalived are active, and that keepalived takes part in
-    /// elections.
-    fn check_services(&mut self, settings: &HaSettings, keepalived_stuck: Option<bool>) {
-        let output =
-            if keepalived_stuck.is_some() && unit_has_processes(settings, "keepalived.service") {
-                "active\nactive".to_owned()
-            } else {
-                run_with_timeout(
-                    CHECK_TIMEOUT,
-                    Command::new("systemctl").args(["is-active", "mfs-ha", "keepalived"]),
-                )
-                .unwrap_or_else(|output| output)
-            };
-
-        let mut states = output.lines().filter(|line| !line.contains(' '));
-        let mut state = || states.next().unwrap_or("unknown").to_owned();
-        let worker = state();
-        let keepalived = state();
-        if worker != "active" {
-            self.add("worker", &format!("mfs-ha is {worker}: nobody would promote this node"));
-        }
-        if keepalived != "active" {
-            self.add(
-                "keepalived",
-                &format!("keepalived is {keepalived}: nobody would elect this node"),
-            );
-        } else if keepalived_stuck == Some(true) {
-            let role = read_requested_role_name(settings);
-            let message = format!(
-                "keepalived would not elect this node although it is healthy (its last message: \
-                 {role})"
-            );
-            self.add("keepalived", &message);
-        }
-    }
-
-    /// Checks mfsmaster's configuration and unit, the node program that its start needs, and that
-    /// its ports are free.
-    fn check_master_can_start(&mut self, settings: &HaSettings) {
-        let cfg = &settings.master_cfg;
-        if File::open(cfg).is_err() {
-            self.add("configuration", &format!("{} cannot be read", cfg.display()));
-        } else if let Err(error) = start::check_configured_data_path(settings) {
-            self.add("configuration", &error);
-        }
-
-        trial::read_last_trial_problems(settings)
-            .iter()
-            .for_each(|refused| self.add("settings", refused));
-        if rustix::fs::access(&settings.program, rustix::fs::Access::EXEC_OK).is_err() {
-            let message = format!(
-                "there is no {}, without which mfsmaster does not start: mfsctl provision writes \
-                 it",
-                settings.program.display()
-            );
-            self.add("program", &message);
-        }
-
-        let unit = MASTER_UNIT_CACHE.get_or_query(&query_cache::systemd_unit_sources(), || {
-            let output = run_with_timeout(
-                CHECK_TIMEOUT,
-                Command::new("systemctl").args(["show", "-p", "LoadState", &settings.master_unit]),
-            )
-            .unwrap_or_default();
-            let state = output
-                .lines()
-                .find(|line| line.starts_with("LoadState="))
-                .unwrap_or_default()
-                .to_owned();
-            if state == "LoadState=loaded" { Ok(state) } else { Err(state) }
-        });
-
-        if let Err(unit) = unit {
-            self.add(
-                "program",
-                &format!("the unit {} cannot be started ({unit})", settings.master_unit),
-            );
-        }
-
-        let port = |key: &str, default: u16| {
-            config::read_config_value(cfg, key)
-                .and_then(|port| port.parse().ok())
-                .unwrap_or(default)
-        };
-
-        // A socket that listens on every IPv6 address takes the port from IPv4 too.
-        let any_ipv6_address = "00000000000000000000000000000000";
-        let [ipv4, ipv6] = ["net/tcp", "net/tcp6"]
-            .map(|table| read_listening_sockets(&settings.proc.join(table)).collect::<Vec<_>>());
-        for port in [
-            settings.master_port,
-            port("MATOCS_LISTEN_PORT", 9420),
-            port("MATOML_LISTEN_PORT", 9419),
-        ] {
-            if ipv4.iter().any(|listener| listener.is_bound_to("", port))
-                || ipv6.iter().any(|listener| listener.is_bound_to(any_ipv6_address, port))
-            {
-                self.add("port", &format!("port {port} is in use here: mfsmaster could not start"));
-            }
-        }
-    }
-
     /// Checks that both state directories have 1 MiB of free space and are writable.
     fn check_state_directories(&mut self, settings: &HaSettings) {
         for directory in [&settings.run_dir, &settings.var_dir] {
@@ -304,140 +194,6 @@ impl ReadinessProblems {
                 );
             }
             let _ = fs::remove_file(&test_file);
-        }
-    }
-
-    /// Checks that the volume could be mounted: XFS is loaded, the mount point is free, `drbdadm`
-    /// can read its configuration, and the backing disk holds a file system. That disk is read
-    /// directly, because a standby that only receives writes never notices read errors.
-    fn check_volume(&mut self, settings: &HaSettings, drbd_state: &DrbdResourceState) {
-        // The module is loaded in advance. By the time of the mount, sysctl may forbid loading
-        // modules, or an update may have removed those of this kernel.
-        let has_xfs = fs::read_to_string(settings.proc.join("filesystems"))
-            .map_or(true, |text| text.split_whitespace().any(|word| word == "xfs"));
-        if !has_xfs
-            && let Err(output) =
-                run_with_timeout(CHECK_TIMEOUT, Command::new("modprobe").arg("xfs"))
-        {
-            let node = &settings.node;
-            let remedy = format!(
-                "mfsctl provision --limit {node} --only drbd, then a reboot of {node}, loads it in \
-                 time"
-            );
-            self.add("mount", &format!("the kernel cannot load XFS ({output}): {remedy}"));
-        }
-
-        let mount_point = &settings.mount_point;
-        let mounts = LocalMachine::new(&settings.proc).read_mount_table();
-        if !Path::new(mount_point).is_dir() {
-            self.add_volume_problem(
-                VolumeProblem::Misconfigured,
-                &format!("there is no directory {mount_point} to mount the volume at"),
-            );
-        }
-
-        if let Some(source) = find_mount_source(&mounts, mount_point) {
-            self.add_volume_problem(
-                VolumeProblem::MountPointInUse,
-                &format!("{source} is mounted at {mount_point}"),
-            );
-        }
-
-        // A promotion runs `drbdadm`, which reads its whole configuration first.
-        let started = Instant::now();
-        let backing_disk = match BACKING_DISK_CACHE
-            .get_or_query(&query_cache::drbdadm_sources(), || {
-                drbd_resource::query_backing_disk(settings, CHECK_TIMEOUT)
-            }) {
-            Ok(backing_disk) => backing_disk,
-            Err(_) if started.elapsed() >= CHECK_TIMEOUT => return,
-            Err(_) => {
-                let resource = &settings.resource;
-                let message = format!(
-                    "drbdadm cannot read its configuration: `drbdadm sh-ll-dev {resource}` there \
-                     shows why"
-                );
-                return self.add_volume_problem(VolumeProblem::Misconfigured, &message);
-            }
-        };
-
-        if backing_disk.is_empty() {
-            return;
-        }
-        match read_first_block(&backing_disk).filter(|(block, _)| block.starts_with(b"XFSB")) {
-            Some((block, sectors)) => {
-                self.check_superblock_compatibility(settings, sectors, &block)
-            }
-            // DRBD drops a new disk whose sectors are larger than the file system's before it has
-            // all data.
-            None if drbd_state.disk == DrbdDataState::UpToDate => {
-                self.add_volume_problem(
-                    VolumeProblem::DiskUnreadable,
-                    &format!("no file system can be read on {backing_disk}, the disk under DRBD"),
-                );
-            }
-            None => {}
-        }
-    }
-
-    /// Checks by the XFS superblock that this kernel can mount the file system. No kernel mounts
-    /// one whose sectors are smaller than the disk's, or that has features unknown to it.
-    ///
-    /// The supported features are inferred from the kernel's version alone. The kernels of Red Hat
-    /// since release 9 and of Oracle support more than their version suggests, so their features
-    /// are not checked.
-    fn check_superblock_compatibility(
-        &mut self,
-        settings: &HaSettings,
-        disk_sector_size: u32,
-        superblock: &[u8],
-    ) {
-        let byte = |offset: usize| superblock.get(offset).copied().unwrap_or(0);
-        let fs_sector_size = u32::from(byte(102)) << 8 | u32::from(byte(103));
-        if disk_sector_size > fs_sector_size {
-            let message = format!(
-                "its disk has sectors of {disk_sector_size} bytes, the file system \
-                 {fs_sector_size}: it cannot be mounted here. Use a disk with {fs_sector_size}"
-            );
-            self.add("mount", &message);
-        }
-
-        let release =
-            files::read_first_line(&settings.proc.join("sys/kernel/osrelease")).unwrap_or_default();
-        if byte(101) & 15 != 5
-            || [".el9", ".el1", "uek"].iter().any(|marker| release.contains(marker))
-        {
-            return;
-        }
-
-        // The features that are needed to write the file system, and to read it.
-        let write_features = byte(215);
-        let read_features = byte(219);
-        let requirements = [
-            (write_features & 6, (4, 9)),
-            ((write_features | read_features) & 8, (5, 10)),
-            (read_features & 32, (5, 19)),
-            (read_features & 192, (6, 10)),
-        ];
-
-        let mut numbers = release
-            .split(|character: char| !character.is_ascii_digit())
-            .map(|number| number.parse().unwrap_or(0_u32));
-        let running_version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-        if let Some((major, minor)) = requirements
-            .iter()
-            .filter(|(bits, _)| *bits != 0)
-            .map(|(_, version)| *version)
-            .max()
-            .filter(|needed| running_version < *needed)
-        {
-            self.add(
-                "mount",
-                &format!(
-                    "the file system needs Linux {major}.{minor}, {release} here cannot mount it: \
-                     install a later one"
-                ),
-            );
         }
     }
 
@@ -468,51 +224,20 @@ impl ReadinessProblems {
         }
 
         let vip_owners = list_owners_with_arping(&interface, &settings.vip);
+        if vip_owners.len() <= 1 {
+            return;
+        }
+
         // A machine with two interfaces in one network answers on both, for each of its addresses.
-        if vip_owners.len() > 1
-            && !{
-                let peer_owners = list_owners_with_arping(&interface, &settings.peer_address);
-                vip_owners.iter().all(|owner| peer_owners.contains(owner))
-            }
-        {
+        let peer_owners = list_owners_with_arping(&interface, &settings.peer_address);
+        let only_peer_answers = vip_owners.iter().all(|owner| peer_owners.contains(owner));
+        if !only_peer_answers {
             self.add(
                 "address",
                 &format!("several machines answer for {}: {}", settings.vip, vip_owners.join(" ")),
             );
         }
     }
-}
-
-/// Reads the first 4 KiB of a disk, bypassing the page cache, and returns them with its sector
-/// size. Returns `None` on an error or a timeout. A disk that never answers blocks no caller, and
-/// only one thread.
-fn read_first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
-    static READ_LOCK: Mutex<()> = Mutex::new(());
-    let disk = disk.to_owned();
-    let read = move || {
-        let _guard = READ_LOCK.try_lock().ok()?;
-        let mut file = OpenOptions::new()
-            .read(true)
-            .custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed())
-            .open(&disk)
-            .ok()?;
-
-        // Direct I/O needs a buffer of a whole block that is aligned to the block size.
-        let mut buffer = vec![0; 2 * 4096];
-        let offset = buffer.as_ptr().align_offset(4096);
-        let block = buffer.get_mut(offset..offset + 4096)?;
-        let count = file.read(block).ok()?;
-        let run_blockdev =
-            || run_with_timeout(CHECK_TIMEOUT, Command::new("blockdev").args(["--getss", &disk]));
-        let query_blockdev = || {
-            SECTOR_SIZE_CACHE.get_or_query(&[disk.clone().into()], run_blockdev).ok()?.parse().ok()
-        };
-        Some((
-            block.get(..count)?.to_vec(),
-            rustix::fs::ioctl_blksszget(&file).ok().or_else(query_blockdev).unwrap_or(0),
-        ))
-    };
-    run_in_thread_with_timeout(CHECK_TIMEOUT, read).flatten()
 }
 
 /// Runs `mfs-ha prove`: checks this standby's readiness now, and returns the text to print and the
@@ -528,10 +253,10 @@ pub fn run_prove(settings: &HaSettings) -> (String, u8) {
     trial::run_config_trial(settings, true);
     let drbd_state = machine.read_drbd_state(settings);
     // No readiness is required of a node that is being promoted or was stopped on purpose.
-    let problems = if !drbd_state.is_secondary()
+    let is_exempt = !drbd_state.is_secondary()
         || settings.run_dir.join("busy").exists()
-        || settings.var_dir.join("down").exists()
-    {
+        || settings.var_dir.join("down").exists();
+    let problems = if is_exempt {
         let _ = files::remove_if_exists(&settings.run_dir.join("ready"));
         write_codes(settings, READINESS_CODES, &[]);
         Vec::new()
@@ -574,15 +299,5 @@ mod tests {
                         KiB free",
             "{alerts:?}"
         );
-    }
-
-    #[test]
-    fn the_first_block_of_a_disk_is_read_directly() {
-        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let disk = dir.path().join("disk");
-        fs::write(&disk, [&b"XFSB"[..], &[7; 8188]].concat()).unwrap();
-        let (block, _) = read_first_block(disk.to_str().unwrap()).unwrap();
-        assert_eq!((block.len(), &block[..5]), (4096, &b"XFSB\x07"[..]));
-        assert_eq!(read_first_block("/no/such/disk"), None);
     }
 }

@@ -26,6 +26,9 @@ pub const SPLIT_BRAIN_ALERT_FILE: &str = "told-split-brain";
 /// The file in the run directory that records that the last alert about the node's health was for a
 /// `StandAlone` standby.
 const STANDALONE_ALERT_FILE: &str = "told-standalone";
+/// How many faults with the same reason are alerted before only reminders follow.
+const ALWAYS_ALERTED_FAULTS: u32 = 3;
+const FAULTS_PER_REMINDER: u32 = 10;
 
 /// Raises an alert when this node has become active or passive.
 #[derive(Default)]
@@ -51,27 +54,13 @@ impl RoleChangeReporter {
             tick.requested_role == RequestedRole::Master && !tick.stopped_on_purpose && !paused;
 
         if is_active {
-            if let Some((started_at, severity, reason)) = self.promotion.take() {
-                let tenths = now.saturating_sub(started_at) / 100;
-                raise_alert(
-                    severity,
-                    "active",
-                    &format!(
-                        "became the active master in {}.{} s: {reason}",
-                        tenths / 10,
-                        tenths % 10
-                    ),
-                );
-                // A later demotion has another cause than this switchover.
-                if tick.files.active_timer("yield", tick.now).is_none() {
-                    tick.files.remove("switchover");
-                }
-            }
+            self.alert_finished_promotion(tick, now);
             self.active = true;
         } else if should_be_active && tick.files.active_timer("fault", tick.now).is_none() {
             // If keepalived noticed the loss of the peer before DRBD did, the peer seemed to be
             // demoting itself, so the reason is updated.
-            if self.promotion.is_none() || (!observed.is_primary() && !observed.is_connected()) {
+            let has_lost_peer = !observed.is_primary() && !observed.is_connected();
+            if self.promotion.is_none() || has_lost_peer {
                 let since = self.promotion.take().map_or(now, |(since, ..)| since);
                 let (severity, reason) = describe_promotion_cause(tick);
                 self.promotion = Some((since, severity, reason));
@@ -80,18 +69,30 @@ impl RoleChangeReporter {
             self.promotion = None;
         }
 
-        if self.active
-            && !tick.busy
-            && !observed.is_primary()
-            && !observed.mounted
-            && !observed.master_running
-        {
+        let is_passive = !observed.is_primary() && !observed.mounted && !observed.master_running;
+        if self.active && !tick.busy && is_passive {
             self.active = false;
             raise_alert(
                 AlertSeverity::Notice,
                 "passive",
                 &format!("stepped down: {}", self.describe_demotion_cause(tick)),
             );
+        }
+    }
+
+    /// Raises the alert `active` if a promotion was under way, and forgets a finished switchover.
+    fn alert_finished_promotion(&mut self, tick: &TickContext, now: Millis) {
+        let Some((started_at, severity, reason)) = self.promotion.take() else { return };
+        let tenths = now.saturating_sub(started_at) / 100;
+        raise_alert(
+            severity,
+            "active",
+            &format!("became the active master in {}.{} s: {reason}", tenths / 10, tenths % 10),
+        );
+
+        // A later demotion has another cause than this switchover.
+        if tick.files.active_timer("yield", tick.now).is_none() {
+            tick.files.remove("switchover");
         }
     }
 
@@ -150,13 +151,14 @@ fn describe_promotion_cause(tick: &TickContext) -> (AlertSeverity, String) {
 /// alerted three times, and then about once an hour.
 pub fn report_fault(tick: &TickContext, count: u32, seconds: u64, reason: &str) {
     log_message(&format!("fault for {seconds} s: {reason}"));
+
     let first_line = reason.lines().next().unwrap_or_default();
-    if tick.files.read_value("told-fault").as_deref() == Some(first_line)
-        && count > 3
-        && count % 10 != 1
-    {
+    let is_repeated = tick.files.read_value("told-fault").as_deref() == Some(first_line);
+    let is_reminder_due = count % FAULTS_PER_REMINDER == 1;
+    if is_repeated && count > ALWAYS_ALERTED_FAULTS && !is_reminder_due {
         return tick.files.write_value("untold-fault", "");
     }
+
     tick.files.write_value("told-fault", first_line);
     tick.files.remove("untold-fault");
     raise_alert(
@@ -241,6 +243,7 @@ impl StateFileErrorReporter {
         if error == self.reported {
             return;
         }
+
         match &error {
             Some(error) => {
                 let message = format!("this node cannot be promoted: {error}");
@@ -307,6 +310,7 @@ pub fn explain_health_problem(
     if let Some(error) = overriding_state_error(files, drbd_state) {
         return error;
     }
+
     match problem {
         HealthProblem::StoppedByOperator => describe_planned_stop(settings),
         HealthProblem::FaultActive => {
@@ -346,6 +350,7 @@ pub fn describe_planned_stop(settings: &HaSettings) -> String {
         .run(move || std::fs::read_to_string(marker).ok())
         .flatten()
         .unwrap_or_default();
+
     let mut lines = text.lines();
     let (since, reason) = lines.next().and_then(|line| line.split_once(' ')).unwrap_or_default();
     let author = lines.next().filter(|author| !author.is_empty()).unwrap_or("nobody known");

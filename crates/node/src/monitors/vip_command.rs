@@ -66,7 +66,7 @@ impl RunSchedule {
         let doubled = |seconds: u64, times: u32| seconds << times.min(16);
         let delay = if has_succeeded {
             self.consecutive_failures = 0;
-            self.successes = self.successes + 1;
+            self.successes += 1;
             doubled(FIRST_REPEAT_SECS, self.successes - 1).min(MAX_REPEAT_SECS)
         } else {
             self.consecutive_failures += 1;
@@ -107,9 +107,9 @@ impl VipCommandMonitor {
         let schedule = self.schedule.get_or_insert(RunSchedule::new(event));
         if schedule.event != event {
             *schedule = RunSchedule::new(event);
-            self.running
-                .iter()
-                .for_each(|running| running.is_cancelled.store(true, Ordering::Relaxed));
+            if let Some(running) = &self.running {
+                running.is_cancelled.store(true, Ordering::Relaxed);
+            }
         }
 
         if let Some(ended) = self.running.take_if(|running| running.thread.is_finished())

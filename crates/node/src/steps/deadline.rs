@@ -68,12 +68,10 @@ pub fn supervise_demotion_step<E: From<String> + Send + 'static>(
             }
             Err(RecvTimeoutError::Timeout) => {}
         }
+
         let progress = PROGRESS_COUNT.load(Ordering::Relaxed);
-        idle_seconds = if std::mem::replace(&mut seen_progress, progress) == progress {
-            idle_seconds + 1
-        } else {
-            0
-        };
+        idle_seconds = if progress == seen_progress { idle_seconds + 1 } else { 0 };
+        seen_progress = progress;
     }
 
     deadline.expired.store(true, Ordering::Relaxed);

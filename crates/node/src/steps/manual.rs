@@ -22,6 +22,9 @@ use crate::start::trial;
 use crate::state_files::wake_agent;
 use crate::{corruption, exit_code_for, log_failure, signals};
 
+/// How long a command waits for the agent to become idle, and then for the role lock.
+const BUSY_WAIT_SECS: u64 = 60;
+
 /// Runs `command` with the arguments that follow its name. An error message begins with `name`.
 pub fn run_step_command(
     settings: &HaSettings,
@@ -69,15 +72,17 @@ fn run_exclusively(
 ) -> Result<(), String> {
     // This process's working directory must not keep the volume busy.
     let _ = std::env::set_current_dir("/");
+
     // The agent holds the lock for one step at a time, and the marker for the whole sequence. When
     // woken, it removes the marker of a killed command.
     let idle = !context.has_marker("busy")
         || !wake_agent(&context.settings)
-        || poll_until(60, || !context.has_marker("busy"));
+        || poll_until(BUSY_WAIT_SECS, || !context.has_marker("busy"));
     let lock = idle
-        .then(|| StepLock::acquire_within(&context.settings, ROLE_LOCK_FILE, 60))
+        .then(|| StepLock::acquire_within(&context.settings, ROLE_LOCK_FILE, BUSY_WAIT_SECS))
         .flatten()
         .ok_or("the worker is busy")?;
+
     let cleanup_context = context.clone();
     let signal_context = context.clone();
     signals::clean_up_on_signal(move || {
@@ -87,6 +92,7 @@ fn run_exclusively(
 
     let _ = File::create(context.settings.run_dir.join("busy"));
     let result = work(context);
+
     clean_up_manual_step(&cleanup_context);
     drop(lock);
     wake_agent(&cleanup_context.settings);
@@ -184,6 +190,7 @@ fn restart_master(mut context: StepContext) -> Result<(), String> {
     if !context.is_primary() {
         return Err("this node is not active".to_owned());
     }
+
     context.in_place = true;
     context.set_timer("restarting", context.settings.stop_timeout + 330, MANUAL_RESTART_REASON);
     master_stop::stop_master(&context)?;

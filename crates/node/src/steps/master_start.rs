@@ -23,6 +23,7 @@ const HUGE_PAGES_SETTING: &str = "kernel/mm/transparent_hugepage/enabled";
 const CANCELLED_MESSAGE: &str = "promote: no longer requested";
 /// How long the diagnosis of a failed start may take on the volume.
 const VOLUME_ACCESS_TIMEOUT: Duration = Duration::from_secs(60);
+const ACTIVITY_CHECK_INTERVAL_SECS: u64 = 5;
 
 /// Starts mfsmaster, and waits until it listens and its chunkservers have registered. Clients are
 /// held back all that time.
@@ -74,6 +75,7 @@ fn start_with_huge_pages(context: &StepContext) -> Result<(), String> {
     {
         let _ = fs::write(setting, "always\n");
     }
+
     let result = start_and_wait_for_load(context);
     restore_huge_pages_setting(settings);
     result
@@ -93,12 +95,11 @@ pub fn restore_huge_pages_setting(settings: &HaSettings) {
 fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
     // `None` means that nothing listens, or that systemd does not answer. In the second case the
     // listener may be the unit's own process.
-    match context
+    let unit_state = context
         .is_master_port_listening()
         .then(|| master_unit::query_active_state(context))
-        .flatten()
-        .as_deref()
-    {
+        .flatten();
+    match unit_state.as_deref() {
         Some("active") => {
             let context = context.clone();
             subprocess::spawn_detached(move || record_start_by_earlier_version(&context));
@@ -107,10 +108,11 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
             if state.is_some() {
                 master_stop::stop_master_outside_unit(context)?;
             }
+
             let _reading =
                 (!warm::is_standby_warm(&context.settings)).then(|| prefetch_metadata(context));
             start_master_unit(context)?;
-            while !wait_until_loaded(context)? {
+            while wait_until_loaded(context)? == LoadOutcome::Exited {
                 prepare_start_retry(context)?;
                 start_master_unit(context)?;
             }
@@ -185,17 +187,25 @@ fn read_start_refusal(context: &StepContext) -> Option<String> {
         .map(|reason| format!("mfsmaster not started: {reason}"))
 }
 
-/// Waits until mfsmaster listens. Returns false if it has exited instead.
+/// How mfsmaster's loading of the metadata has ended.
+#[derive(PartialEq, Eq)]
+enum LoadOutcome {
+    Listening,
+    Exited,
+}
+
+/// Waits until mfsmaster listens or exits.
 ///
 /// # Errors
 /// The start was cancelled, or mfsmaster made no progress for `loading_timeout`.
-fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
+fn wait_until_loaded(context: &StepContext) -> Result<LoadOutcome, String> {
     let stopwatch = UptimeStopwatch::start();
     let mut second_timer = UptimeStopwatch::start();
     let mut activity_timer = UptimeStopwatch::start();
     let mut machine = context.machine();
     let mut activity = None;
     let idle_timeout = context.settings.loading_timeout;
+
     while !context.is_master_port_listening() {
         if context.is_cancelled() {
             return Err(CANCELLED_MESSAGE.to_owned());
@@ -207,31 +217,28 @@ fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
 
         context.extend_restart_pause(60);
         let is_running = machine.find_master_pid().is_some();
-        if !is_running
+        let has_exited = !is_running
             && master_unit::query_active_state_with_retry(context)
-                .is_none_or(|state| master_unit::is_stopped_state(&state))
-        {
-            return Ok(false);
+                .is_none_or(|state| master_unit::is_stopped_state(&state));
+        if has_exited {
+            return Ok(LoadOutcome::Exited);
         }
 
         let activity = activity.get_or_insert_with(|| {
-            ActivityMonitor::start(
-                &context.settings,
-                Some(if is_running {
-                    0
-                } else {
-                    master_unit::query_start_check_pid(context).unwrap_or(0)
-                }),
-            )
+            let check_pid =
+                if is_running { None } else { master_unit::query_start_check_pid(context) };
+            ActivityMonitor::start(&context.settings, Some(check_pid.unwrap_or(0)))
         });
 
-        if activity_timer.restart_if_elapsed(5) && !activity.was_active_within(idle_timeout) {
+        if activity_timer.restart_if_elapsed(ACTIVITY_CHECK_INTERVAL_SECS)
+            && !activity.was_active_within(idle_timeout)
+        {
             return Err(format!(
                 "mfsmaster hangs while loading the metadata: no activity for {idle_timeout} s"
             ));
         }
     }
-    Ok(true)
+    Ok(LoadOutcome::Listening)
 }
 
 /// Diagnoses an exit of mfsmaster during loading from its journal, and corrects the changelogs if
@@ -253,6 +260,7 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
             // If `journalctl` failed without output, the error says nothing about mfsmaster.
             Err(_) => String::new(),
         };
+
     let (reason, can_retry) =
         subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || {
             refused::record_failed_start(&settings, &journal)

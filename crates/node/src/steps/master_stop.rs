@@ -30,6 +30,7 @@ pub fn stop_master(context: &StepContext) -> Result<(), String> {
         kill_hung_master(context).or_else(|error| context.fail_demotion(error))?;
         wait_for_killed_master(context)?;
     }
+
     if context.is_mounted() {
         let settings = context.settings.clone();
         subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || {
@@ -38,37 +39,43 @@ pub fn stop_master(context: &StepContext) -> Result<(), String> {
     }
 
     if master_unit::is_running(context) {
-        extend_stopping_timer(context);
-        // mfsmaster would try to save for ever.
-        if volume::is_shut_down(context) {
-            context.log_demotion(&format!(
-                "nothing can be written to {} any more: killing mfsmaster",
-                context.settings.mount_point
-            ));
-            let _ = master_unit::kill_unit_processes(context);
-        }
-
-        let save_skipper = skip_save::start_save_skipper(context);
-        let stopped = run_stop_command(
-            context,
-            Command::new("systemctl").args(["stop", &context.settings.master_unit]),
-            context.machine().find_master_pid(),
-        );
-        drop(save_skipper);
-        if let Err(output) = stopped {
-            context.log_demotion(&format!("mfsmaster did not stop ({output}): killing it"));
-            record_progress();
-            master_unit::kill_unit_processes(context)
-                .or_else(|error| context.fail_demotion(error))?;
-            wait_for_killed_master(context)?;
-            let _ = master_unit::run_systemctl(context, 10, &["stop"]);
-        }
-        context.remove_marker("stopping");
+        stop_or_kill_unit(context)?;
     }
 
     // An mfsmaster that survives this has other metadata, and is no reason to keep the volume.
     let _ = stop_master_outside_unit(context);
     context.log_demotion("mfsmaster stopped");
+    Ok(())
+}
+
+/// Stops mfsmaster's unit, and kills its processes if they cannot save or do not stop.
+fn stop_or_kill_unit(context: &StepContext) -> Result<(), String> {
+    extend_stopping_timer(context);
+    // mfsmaster would try to save for ever.
+    if volume::is_shut_down(context) {
+        context.log_demotion(&format!(
+            "nothing can be written to {} any more: killing mfsmaster",
+            context.settings.mount_point
+        ));
+        let _ = master_unit::kill_unit_processes(context);
+    }
+
+    let save_skipper = skip_save::start_save_skipper(context);
+    let stopped = run_stop_command(
+        context,
+        Command::new("systemctl").args(["stop", &context.settings.master_unit]),
+        context.machine().find_master_pid(),
+    );
+    drop(save_skipper);
+
+    if let Err(output) = stopped {
+        context.log_demotion(&format!("mfsmaster did not stop ({output}): killing it"));
+        record_progress();
+        master_unit::kill_unit_processes(context).or_else(|error| context.fail_demotion(error))?;
+        wait_for_killed_master(context)?;
+        let _ = master_unit::run_systemctl(context, 10, &["stop"]);
+    }
+    context.remove_marker("stopping");
     Ok(())
 }
 
@@ -88,13 +95,13 @@ fn run_stop_command(
     pid: Option<u32>,
 ) -> Result<(), String> {
     let mut monitor = StopMonitor::start(context);
-    let output = match subprocess::run_while(command, || {
-        monitor.should_keep_waiting(|| extend_stopping_timer(context))
-    }) {
+    let keep_waiting = || monitor.should_keep_waiting(|| extend_stopping_timer(context));
+    let output = match subprocess::run_while(command, keep_waiting) {
         Ok(ProgramOutcome { status: Some(status), .. }) if status.success() => return Ok(()),
         Ok(ProgramOutcome { output, .. }) => output,
         Err(error) => error.to_string(),
     };
+
     let signalled_directly = monitor.failure.is_none()
         && pid.is_some_and(|pid| {
             terminate_and_wait(context, pid, &mut monitor, extend_stopping_timer)
@@ -140,9 +147,8 @@ pub fn kill_hung_master(context: &StepContext) -> Result<(), String> {
 /// demotion otherwise. A process that waits for a disk that never answers cannot be ended, nor its
 /// file system unmounted.
 fn wait_for_killed_master(context: &StepContext) -> Result<(), String> {
-    let (Some(pid), machine) = (master_unit::find_master_pid(context), context.machine()) else {
-        return Ok(());
-    };
+    let Some(pid) = master_unit::find_master_pid(context) else { return Ok(()) };
+    let machine = context.machine();
     if poll_until(10, || machine.scheduler_state(pid).is_none_or(|(state, _)| state != 'D')) {
         return Ok(());
     }
@@ -244,6 +250,7 @@ pub fn record_saved_metadata_state(context: &StepContext) {
             .nth(2)
             .and_then(|line| line.parse().ok())
             .unwrap_or(0);
+
         let metadata = File::open(settings.data_path.join("metadata.mfs"))
             .and_then(MetadataSummary::read)
             .ok();
@@ -260,6 +267,7 @@ pub fn record_saved_metadata_state(context: &StepContext) {
                 format!("whole {version} {}", id.map(|id| format!("{id:016x}")).unwrap_or_default())
             }
         };
+
         let _ = files::write_durably(&settings.var_dir.join("stored"), &state);
         context.log(&format!("stay-down: metadata: {state}"));
     });

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::context::StepContext;
-use super::volume;
+use super::volume::{self, MountError};
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::{corruption, subprocess};
 
@@ -50,14 +50,14 @@ pub fn repair_file_system(context: &StepContext) -> Result<(), String> {
 /// The mount failed for another reason, and may succeed later.
 fn replay_log(context: &StepContext) -> Result<bool, String> {
     match volume::run_mount(context) {
-        Ok(_) => volume::release_mount_point(context).map(|()| true),
-        Err(output) if volume::indicates_damage(&output) => {
+        Ok(()) => volume::release_mount_point(context).map(|()| true),
+        Err(MountError::Damaged(output)) => {
             context.log(&format!(
                 "repair: the log of the file system cannot be replayed, and is discarded: {output}"
             ));
             Ok(false)
         }
-        Err(output) => Err(format!(
+        Err(MountError::Other(output)) => Err(format!(
             "the log of the file system cannot be replayed: mount {}: {output}",
             context.settings.device
         )),

@@ -18,6 +18,12 @@ use crate::machine::{liveness, uptime_ms};
 use crate::witness_client::{self, TokenRegistry, WitnessRequest};
 use crate::{files, subprocess, volume_view};
 
+/// How much longer a promotion waits each time that it finds the peer saving its metadata.
+const PEER_SAVE_EXTENSION_MS: u64 = 10_000;
+/// How long a demotion that DRBD refuses is retried.
+const DEMOTE_RETRY_SECS: u64 = 15;
+const ADJUST_TIMEOUT_SECS: u64 = 60;
+
 /// Makes one attempt to become Primary. Without its peer, DRBD calls its fence-peer handler, which
 /// queries the witnesses.
 pub fn try_promote_drbd(context: &StepContext) -> Result<(), StepError> {
@@ -45,6 +51,7 @@ pub fn require_readable_state(context: &StepContext) -> Result<(), String> {
 pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
     require_readable_state(context)?;
     context.state_files().require_disk_not_rolled_back()?;
+
     let settings = &context.settings;
     let stopwatch = UptimeStopwatch::start();
     let mut peer_timeout = (settings.promote_timeout + settings.stop_timeout) * 1000;
@@ -56,6 +63,7 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
             DrbdRole::Primary => break,
             DrbdRole::Secondary => {}
         }
+
         if drbd_state.is_connected() && drbd_state.peer_role() == DrbdRole::Primary {
             // The peer is demoting itself. It gets the time that this may take, and more while it
             // no longer serves but is saving its metadata.
@@ -63,13 +71,13 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
                 received_before.get_or_insert_with(|| volume_view::received_counter(settings));
             if stopwatch.elapsed_ms() >= peer_timeout {
                 let received = volume_view::received_counter(settings);
-                if received == *before
-                    || context.master_address().is_some_and(liveness::is_master_responding)
-                {
+                let is_peer_saving = received != *before
+                    && !context.master_address().is_some_and(liveness::is_master_responding);
+                if !is_peer_saving {
                     return Err("the peer stays primary".to_owned());
                 }
                 *before = received;
-                peer_timeout = stopwatch.elapsed_ms() + 10_000;
+                peer_timeout = stopwatch.elapsed_ms() + PEER_SAVE_EXTENSION_MS;
             }
 
             stopwatch.sleep_before_next_poll();
@@ -108,10 +116,11 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
     let settings = &context.settings;
     let state_files = context.state_files();
     let (witness_set, witnesses) = witness_client::configured_witnesses(settings);
-    if witnesses.is_empty()
-        || (state_files.held_votes().is_some()
-            && state_files.active_timer("alone", uptime_ms() / 1000).is_some())
-    {
+    let is_peer_confirmed_dead = || {
+        state_files.held_votes().is_some()
+            && state_files.active_timer("alone", uptime_ms() / 1000).is_some()
+    };
+    if witnesses.is_empty() || is_peer_confirmed_dead() {
         return false;
     }
 
@@ -148,10 +157,10 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
             // `/run`.
             let on_disk = settings.var_dir.join("holding");
             let in_memory = settings.run_dir.join("holding");
-            let _ = files::write_durably(&on_disk, &token_text).map_or_else(
-                |_| files::write_atomically(&in_memory, &token_text),
-                |()| files::remove_if_exists(&in_memory),
-            );
+            let _ = match files::write_durably(&on_disk, &token_text) {
+                Ok(()) => files::remove_if_exists(&in_memory),
+                Err(_) => files::write_atomically(&in_memory, &token_text),
+            };
             break;
         }
     }
@@ -190,7 +199,7 @@ pub fn demote_drbd(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     while context.is_primary() {
         let Err(error) = context.run_drbdadm(10, "secondary") else { break };
-        if stopwatch.has_elapsed(15) {
+        if stopwatch.has_elapsed(DEMOTE_RETRY_SECS) {
             return context.fail_demotion(error);
         }
         // A mount that had timed out may have completed since.
@@ -208,7 +217,7 @@ fn adjust_resource(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     let outcome = subprocess::run_while(
         Command::new("drbdadm").args(["adjust", &context.settings.resource]),
-        || !stopwatch.has_elapsed(60),
+        || !stopwatch.has_elapsed(ADJUST_TIMEOUT_SECS),
     );
 
     // The exit statuses are those that a shell would report.
@@ -250,9 +259,11 @@ pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
     // Just after a repair, the marker is still being removed in the background.
     poll_until(5, || context.state_files().rolled_back_offset().is_none());
     context.state_files().require_disk_not_rolled_back()?;
+
     record_outdated_disk(&context.settings);
     adjust_resource_with_retries(context)?;
     context.remove_marker("gave-up");
+
     // If a unit stayed failed, the resource would be brought up again after an operator has taken
     // it down.
     let _ = run_with_timeout(

@@ -89,13 +89,14 @@ impl RetryDetector {
             self.unchanged.filter(|(before, _)| *before == sample).unwrap_or((sample, now))
         });
         let Some(((state, _), since)) = self.unchanged else { return SavePhase::NotRetrying };
+
         let still_for = now.saturating_sub(since.max(worked_at));
         if state == 'S' && (RETRY_PAUSE_MIN_MS..RETRY_PAUSE_MAX_MS).contains(&still_for) {
             self.last_pause = now;
-            return SavePhase::Paused {
-                failing_for: now - *self.first_pause.get_or_insert(now - still_for),
-            };
+            let first_pause = *self.first_pause.get_or_insert(now - still_for);
+            return SavePhase::Paused { failing_for: now - first_pause };
         }
+
         let retrying = self.first_pause.is_some()
             && now < self.last_pause + RETRY_PAUSE_MAX_MS
             && still_for < RETRY_PAUSE_MAX_MS;
@@ -165,7 +166,8 @@ impl<'a> StopMonitor<'a> {
             self.activity.get_or_insert_with(|| ActivityMonitor::start(&context.settings, None));
         let now = uptime_ms();
         let worked_at = activity.sample_last_activity(now, seconds);
-        let worked = std::mem::replace(&mut self.worked_at, worked_at) != worked_at;
+        let worked = worked_at != self.worked_at;
+        self.worked_at = worked_at;
 
         // MooseFS 3.0 sleeps in the same loop while its hourly save is still running in a child
         // process.
@@ -176,14 +178,15 @@ impl<'a> StopMonitor<'a> {
             master.and_then(|master| self.machine.scheduler_state(master)),
             worked_at,
         );
-        let was_paused =
-            matches!(std::mem::replace(&mut self.phase, phase), SavePhase::Paused { .. });
+        let was_paused = matches!(self.phase, SavePhase::Paused { .. });
+        self.phase = phase;
 
         // The retries have their own limit below, and their end must be a kill between two
         // attempts, not a reboot.
         if worked || phase != SavePhase::NotRetrying {
             record_progress();
         }
+
         match phase {
             SavePhase::NotRetrying => (now.saturating_sub(worked_at) >= seconds * 1000)
                 .then_some(StopFailure::Idle { seconds }),
@@ -217,6 +220,7 @@ impl<'a> StopMonitor<'a> {
             self.context.log_demotion("mfsmaster failed to save its metadata, and tries again");
         }
         self.activity.iter_mut().for_each(ActivityMonitor::renew_allowance);
+
         let settings = Arc::clone(&self.context.settings);
         let started_at = self.started_at;
         let version = subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || {
@@ -237,11 +241,12 @@ impl<'a> StopMonitor<'a> {
         if !files::may_exist(&self.context.settings.run_dir.join("was-full")) {
             return false;
         }
-        match self
+
+        let last_scan = self
             .scan
             .as_ref()
-            .map(|(result, age)| (result.try_recv(), age.has_elapsed(SCAN_INTERVAL_SECS)))
-        {
+            .map(|(result, age)| (result.try_recv(), age.has_elapsed(SCAN_INTERVAL_SECS)));
+        match last_scan {
             Some((Ok(true), _)) => return false,
             Some((Err(TryRecvError::Empty), _)) => {}
             Some((_, false)) => self.report_wait_for_space(),

@@ -57,10 +57,11 @@ pub fn record_configured_vips(context: &StepContext) {
 /// machine. Runs `ip` only if the kernel's address list lacks one that its routing table has.
 fn find_address_assignments(context: &StepContext, addresses: &[&str]) -> Vec<LocalAddress> {
     let mut assignments = neighbours::list_local_addresses();
-    if addresses.iter().any(|address| {
-        !assignments.iter().any(|assignment| assignment.address == *address)
-            && context.has_address(address)
-    }) {
+    let is_listed =
+        |address: &str| assignments.iter().any(|assignment| assignment.address == address);
+    let is_incomplete =
+        addresses.iter().any(|address| !is_listed(address) && context.has_address(address));
+    if is_incomplete {
         assignments = run_with_timeout(5, "ip", &["-o", "-4", "addr", "show"])
             .unwrap_or_default()
             .lines()
@@ -185,20 +186,19 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
     let manual = context.manual;
     let context = context.clone();
     let send_announcements = move |repetitions| {
-        let (Some(interface), settings) =
-            (find_vip_interface(&context), Arc::clone(&context.settings))
-        else {
-            return;
-        };
+        let Some(interface) = find_vip_interface(&context) else { return };
 
+        let settings = Arc::clone(&context.settings);
         let mut old_connections =
             subprocess::run_in_thread_with_timeout(Duration::from_secs(1), move || {
                 connections::read_recorded_connections(&settings)
             })
             .unwrap_or_default();
         let is_client = |local: &SocketAddrV4| local.port() == context.settings.master_port;
-        old_connections.retain(|(local, _)| {
-            peers == MasterPeers::All || is_client(local) == (peers == MasterPeers::Clients)
+        old_connections.retain(|(local, _)| match peers {
+            MasterPeers::All => true,
+            MasterPeers::AllButClients => !is_client(local),
+            MasterPeers::Clients => is_client(local),
         });
 
         let announced =
@@ -207,13 +207,13 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
             if round > 0 {
                 thread::sleep(Duration::from_secs(1));
             }
-            announced.iter().for_each(|address| {
+            for address in &announced {
                 neighbours::announce_address(
                     &context.settings,
                     &interface,
                     strip_prefix_length(address),
-                )
-            });
+                );
+            }
             connections::reset_connections(&old_connections);
         }
     };
@@ -299,17 +299,8 @@ fn remove_former_vips(context: &StepContext) {
 /// exact match, and an operator may have added it. Succeeds if the address is gone, which the
 /// removal of another one may have caused.
 fn remove_address(context: &StepContext, assignment: &LocalAddress) -> Result<(), String> {
-    match run_with_timeout(
-        5,
-        "ip",
-        &[
-            "addr",
-            "del",
-            &format!("{}/{}", assignment.address, assignment.prefix),
-            "dev",
-            &assignment.interface,
-        ],
-    ) {
+    let address = format!("{}/{}", assignment.address, assignment.prefix);
+    match run_with_timeout(5, "ip", &["addr", "del", &address, "dev", &assignment.interface]) {
         Err(output) if context.has_address(&assignment.address) => Err(output),
         _ => Ok(()),
     }

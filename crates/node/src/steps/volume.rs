@@ -19,6 +19,22 @@ use crate::{corruption, preload, readers, subprocess};
 
 /// The file into which mfsmaster saves its metadata until the save is complete.
 pub const PARTIAL_METADATA_FILE: &str = "metadata.mfs.back.tmp";
+const MOUNT_TIMEOUT_SECS: u64 = 60;
+/// How long a failed unmount is retried.
+const UNMOUNT_RETRY_SECS: u64 = 20;
+/// How long a flush may make no progress.
+const FLUSH_STALL_SECS: u64 = 5;
+
+/// Why the volume was not mounted, with the output of `mount`.
+#[derive(Debug, thiserror::Error)]
+pub enum MountError {
+    /// XFS refuses the file system until it is repaired.
+    #[error("{0}")]
+    Damaged(String),
+    /// Any other failure. A later attempt may succeed.
+    #[error("{0}")]
+    Other(String),
+}
 
 /// Reads the version from the header of a metadata file, which need not be complete.
 pub fn read_header_version(path: &Path) -> io::Result<u64> {
@@ -44,16 +60,17 @@ pub fn mount_volume(context: &StepContext) -> Result<(), String> {
     if !context.is_mounted() {
         preload::clear_flush_error(&context.settings);
         // The damage is on both masters, because DRBD replicates it too.
-        run_mount(context).map_err(|output| {
-            // On both masters: DRBD copies that, too.
-            let advice = if indicates_damage(&output) {
-                "the file system is damaged, run `mfsctl restore-meta --repair-volume`: "
-            } else {
-                ""
+        run_mount(context).map_err(|error| {
+            let advice = match error {
+                MountError::Damaged(_) => {
+                    "the file system is damaged, run `mfsctl restore-meta --repair-volume`: "
+                }
+                MountError::Other(_) => "",
             };
-            format!("{advice}mount {device}: {output}")
+            format!("{advice}mount {device}: {error}")
         })?;
     }
+
     let source = context.mount_source();
     if source.as_ref() != Some(device) {
         return Err(format!(
@@ -75,26 +92,23 @@ pub fn mount_volume(context: &StepContext) -> Result<(), String> {
 
 /// Returns whether the output of `mount` names an error with which XFS refuses a damaged file
 /// system: `EUCLEAN`, `EBADMSG` or `EINVAL`.
-pub fn indicates_damage(mount_output: &str) -> bool {
+fn indicates_damage(mount_output: &str) -> bool {
     ["needs cleaning", "Bad message", "bad superblock"]
         .iter()
         .any(|error| mount_output.contains(error))
 }
 
 /// Mounts the volume, which replays the log of its file system.
-pub fn run_mount(context: &StepContext) -> Result<String, String> {
-    run_with_timeout(
-        60,
-        "mount",
-        &[
-            "-t",
-            "xfs",
-            "-o",
-            "noatime,nodev,nosuid,noexec",
-            &context.settings.device,
-            &context.settings.mount_point,
-        ],
-    )
+pub fn run_mount(context: &StepContext) -> Result<(), MountError> {
+    let settings = &context.settings;
+    let arguments =
+        ["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &settings.device, &settings.mount_point];
+
+    match run_with_timeout(MOUNT_TIMEOUT_SECS, "mount", &arguments) {
+        Ok(_) => Ok(()),
+        Err(output) if indicates_damage(&output) => Err(MountError::Damaged(output)),
+        Err(output) => Err(MountError::Other(output)),
+    }
 }
 
 /// Mounts a file system once more that has shut down because of corruption, to leave the record on
@@ -124,7 +138,7 @@ pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
         if !context.is_mounted() {
             break;
         }
-        if stopwatch.has_elapsed(20) {
+        if stopwatch.has_elapsed(UNMOUNT_RETRY_SECS) {
             return context.fail_demotion(format!(
                 "umount {mount_point}: {}",
                 unmounted.err().unwrap_or_default()
@@ -156,6 +170,7 @@ pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
     }
 
     context.log_demotion(&format!("{} unmounted", context.settings.mount_point));
+
     // Somebody may have mounted or bound the volume at another place, too: each of these mounts
     // holds the device.
     for path in list_volume_mounts(context) {
@@ -235,7 +250,7 @@ fn flush_saved_metadata(context: &StepContext) {
             last = counters;
             idle_timer = UptimeStopwatch::start();
             record_progress();
-        } else if idle_timer.has_elapsed(5) {
+        } else if idle_timer.has_elapsed(FLUSH_STALL_SECS) {
             // A disk that is flushing its cache also stalls for some seconds.
             return context.log_demotion("the stored metadata do not get to the disk");
         }

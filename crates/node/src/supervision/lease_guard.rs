@@ -31,6 +31,7 @@ pub fn run_lease_guard(settings: &HaSettings) -> ! {
     memory_protection::protect_this_process();
     journal::start_background_writer();
     disk_worker::enable();
+
     let files = StateFiles::new(settings);
     let settings = Arc::new(settings.clone());
     let mut last_lease = None;
@@ -38,10 +39,14 @@ pub fn run_lease_guard(settings: &HaSettings) -> ! {
     loop {
         thread::sleep(Duration::from_secs(CHECK_INTERVAL_SECS));
         let lease = HealthLease::read(&settings);
-        let was_renewed = std::mem::replace(&mut last_lease, lease.clone()) != lease;
+        let was_renewed = lease != last_lease;
+        last_lease.clone_from(&lease);
+
         let starts_over = was_renewed || files.active_pause(uptime_ms() / 1000).is_some();
         silent_seconds = if starts_over { 0 } else { silent_seconds + CHECK_INTERVAL_SECS };
-        if let Some(lease) = lease.filter(|_| silent_seconds >= settings.lease_time) {
+        if let Some(lease) = lease
+            && silent_seconds >= settings.lease_time
+        {
             revoke_health(&settings, &files, lease);
         }
     }

@@ -84,9 +84,11 @@ impl WatchdogDevice {
             Some(path) => self.check_can_be_disarmed().and_then(|()| state.feed(path)),
             None => state.disarm(),
         };
+
         let error =
             result.err().map(|error| format!("the watchdog device cannot be used: {error}"));
-        if let Some(error) = error.as_ref().filter(|_| error != self.reported_error) {
+        let is_new = error != self.reported_error;
+        if is_new && let Some(error) = &error {
             log_message(error);
             raise_alert(AlertSeverity::Warning, "watchdog-unusable", error);
         }

@@ -18,7 +18,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A context that is valid only while mfsctl's policy module is loaded.
 const MODULE_CONTEXT: &[u8] = b"system_u:object_r:mfsctl_module_t:s0";
 
-static CONFIGURATION_CACHE: QueryCache = QueryCache::new();
+static CONFIGURATION_CACHE: QueryCache<Option<String>> = QueryCache::new();
 
 /// Returns the reason why DRBD could not call the fence handler. Other checks report a missing DRBD
 /// module and an unreadable configuration.
@@ -45,16 +45,15 @@ pub fn check_fence_path(settings: &HaSettings) -> Result<(), String> {
         return Err("SELinux is enforcing without the policy module mfsctl".to_owned());
     }
 
-    // The configuration contains the shared secret, so only the problem is cached, which is empty
-    // if there is none.
+    // The configuration contains the shared secret, so only the problem is cached.
     let problem = CONFIGURATION_CACHE.get_or_query(&query_cache::drbdadm_sources(), || {
         let configuration = run_with_timeout(
             QUERY_TIMEOUT,
             Command::new("drbdadm").args(["dump", &settings.resource]),
         )?;
-        Ok(find_configuration_problem(&configuration, &settings.wrapper).unwrap_or_default())
+        Ok(find_configuration_problem(&configuration, &settings.wrapper))
     });
-    problem.ok().filter(|problem| !problem.is_empty()).map_or(Ok(()), Err)
+    problem.ok().flatten().map_or(Ok(()), Err)
 }
 
 fn is_selinux_module_missing(selinuxfs: &Path) -> bool {

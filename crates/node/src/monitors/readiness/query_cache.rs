@@ -23,9 +23,9 @@ type SourceFingerprint = (Vec<Option<(u64, i64, i64)>>, String);
 
 /// The last successful answer to one query, with its time and the fingerprint of the files on which
 /// it depends.
-pub struct QueryCache(Mutex<Option<(Millis, SourceFingerprint, String)>>);
+pub struct QueryCache<T = String>(Mutex<Option<(Millis, SourceFingerprint, T)>>);
 
-impl QueryCache {
+impl<T: Clone> QueryCache<T> {
     pub const fn new() -> Self {
         Self(Mutex::new(None))
     }
@@ -35,14 +35,15 @@ impl QueryCache {
     pub fn get_or_query(
         &self,
         sources: &[PathBuf],
-        query: impl FnOnce() -> Result<String, String>,
-    ) -> Result<String, String> {
+        query: impl FnOnce() -> Result<T, String>,
+    ) -> Result<T, String> {
         let stat = |path: &PathBuf| {
             fs::metadata(path).ok().map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()))
         };
         let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let now = uptime_ms();
         let fingerprint = (sources.iter().map(stat).collect(), host);
+
         let Ok(mut cached) = self.0.lock() else { return query() };
         *cached = cached.take().filter(|(at, cached_fingerprint, _)| {
             now < at + CACHE_MAX_AGE_MS && *cached_fingerprint == fingerprint

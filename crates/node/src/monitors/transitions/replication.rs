@@ -16,6 +16,7 @@ const SECONDS_PER_DAY: u64 = 86_400;
 const BOOT_GRACE_SECS: u64 = 60;
 /// How long a peer that was shut down cleanly gets to come back before a warning.
 const PEER_REBOOT_GRACE_SECS: u64 = 900;
+const PEER_PROBE_INTERVAL_SECS: u64 = 10;
 
 /// Raises the alerts about the loss and the return of the peer.
 #[derive(Default)]
@@ -41,7 +42,6 @@ impl ReplicationReporter {
     /// Classifies the replication as `synced`, `away` (the peer was shut down) or `lost`, and
     /// raises an alert when that differs from the state reported last.
     pub fn report_changes(&mut self, tick: &TickContext, has_witnesses: bool) {
-        let now = tick.now;
         let observed = tick.observation;
         self.remind_of_missing_standby(tick);
         if observed.is_connected() {
@@ -55,17 +55,7 @@ impl ReplicationReporter {
         }
 
         let previous = tick.files.read_value("told-replication").unwrap_or_default();
-        let outdated = observed.is_primary()
-            && tick.volume.peer_disk == DrbdDataState::Outdated
-            && has_witnesses;
-
-        // An agent that has just started finds the votes that were claimed after the peer had shut
-        // down.
-        let without_fencing =
-            !tick.has_votes || (previous == "away" && self.last_peer_role.is_none());
-        let shut_down = !observed.is_in_sync()
-            && *self.peer_shut_down.get_or_insert(outdated && without_fencing)
-            && outdated;
+        let shut_down = self.track_peer_shutdown(tick, &previous, has_witnesses);
         let is_overdue = tick.peer_lost_for.is_some_and(|ago| ago >= PEER_REBOOT_GRACE_SECS);
         let state = match (observed.is_in_sync(), previous.as_str()) {
             (true, _) => "synced",
@@ -82,32 +72,65 @@ impl ReplicationReporter {
             return;
         }
 
-        let up = tick.volume.is_up();
-        if previous.is_empty() && state == "lost" {
-            let absent_for = if up {
-                tick.peer_lost_for
-            } else {
-                Some(now - *self.resource_down_since.get_or_insert(now))
-            };
-            if absent_for.is_none_or(|seconds| seconds < BOOT_GRACE_SECS) {
-                return;
-            }
+        if previous.is_empty() && state == "lost" && self.track_boot_grace(tick) {
+            return;
         }
 
         // An operator who has paused failover may be working on this standby. As long as the peer
         // serves, it reports the loss itself.
-        let standby = self.is_standby_of_primary(tick) && state == "lost";
-        if standby && tick.operator_hold().is_some() && self.is_peer_serving(tick) {
+        let has_lost_primary = self.is_standby_of_primary(tick) && state == "lost";
+        if has_lost_primary && tick.operator_hold().is_some() && self.is_peer_serving(tick) {
             return;
         }
 
         tick.files.write_value("told-replication", state);
+        self.alert_change(tick, &previous, state, shut_down);
+    }
+
+    /// Returns whether the peer was shut down cleanly, and remembers that for the current loss.
+    fn track_peer_shutdown(
+        &mut self,
+        tick: &TickContext,
+        previous: &str,
+        has_witnesses: bool,
+    ) -> bool {
+        let observed = tick.observation;
+        if observed.is_in_sync() {
+            return false;
+        }
+
+        let outdated = observed.is_primary()
+            && tick.volume.peer_disk == DrbdDataState::Outdated
+            && has_witnesses;
+
+        // An agent that has just started finds the votes that were claimed after the peer had shut
+        // down.
+        let without_fencing =
+            !tick.has_votes || (previous == "away" && self.last_peer_role.is_none());
+        let left_cleanly = *self.peer_shut_down.get_or_insert(outdated && without_fencing);
+        left_cleanly && outdated
+    }
+
+    /// Returns whether a node that has booted still gets time to find its peer. Starts that timer
+    /// if the resource is down.
+    fn track_boot_grace(&mut self, tick: &TickContext) -> bool {
+        let absent_for = if tick.volume.is_up() {
+            tick.peer_lost_for
+        } else {
+            Some(tick.now - *self.resource_down_since.get_or_insert(tick.now))
+        };
+        absent_for.is_none_or(|seconds| seconds < BOOT_GRACE_SECS)
+    }
+
+    /// Raises the alert for a change from `previous`, which is empty after a boot, to `state`.
+    fn alert_change(&self, tick: &TickContext, previous: &str, state: &str, shut_down: bool) {
         let (severity, outlook) = self.assess_peer_loss(tick);
         let peer = &tick.settings.peer;
         let drbd_summary = tick.format_drbd_state();
         let alert_loss = |message: &str| raise_alert(severity, "replication-lost", message);
-        match (previous.as_str(), state) {
-            ("", "lost") if !up => alert_loss(&format!(
+
+        match (previous, state) {
+            ("", "lost") if !tick.volume.is_up() => alert_loss(&format!(
                 "this master cannot take over: resource {} is not up since it was started (mfsctl \
                  status shows what to do)",
                 tick.settings.resource
@@ -174,7 +197,7 @@ impl ReplicationReporter {
         if tick.now >= self.next_peer_probe_at
             && let Ok(vip) = tick.settings.vip.parse::<IpAddr>()
         {
-            self.next_peer_probe_at = tick.now + 10;
+            self.next_peer_probe_at = tick.now + PEER_PROBE_INTERVAL_SECS;
             let result = Arc::clone(&self.peer_serving);
             let master = SocketAddr::new(vip, tick.settings.master_port);
             self.peer_probe.spawn_if_idle(move || {
@@ -193,14 +216,12 @@ impl ReplicationReporter {
     fn assess_peer_loss(&self, tick: &TickContext) -> (AlertSeverity, String) {
         let peer = &tick.settings.peer;
         if !self.is_standby_of_primary(tick) {
-            return (
-                if tick.stopped_on_purpose {
-                    AlertSeverity::Notice
-                } else {
-                    AlertSeverity::Warning
-                },
-                String::new(),
-            );
+            let severity = if tick.stopped_on_purpose {
+                AlertSeverity::Notice
+            } else {
+                AlertSeverity::Warning
+            };
+            return (severity, String::new());
         }
 
         // Other readiness problems show when the promotion is tried, and are reported then.
