@@ -5,7 +5,7 @@ resource {{ resource }} {
 {% if nine %}
     options {
         auto-promote no;
-        # The witnesses are asked: waiting for a peer that is lost would only add seconds to a takeover.
+        # The witnesses decide on a promotion, so waiting for a lost peer would only delay it.
         auto-promote-timeout 0;
     }
 {% else %}
@@ -20,11 +20,11 @@ resource {{ resource }} {
         fencing resource-and-stonith;
 {% endif %}
     }
-    # Without its peer a node goes on only with the votes of the witnesses.
+    # A node that has lost its peer continues only with a quorum of the witnesses.
     handlers {
         fence-peer "/usr/local/sbin/mfs-ha fence";
         unfence-peer "/usr/local/sbin/mfs-ha unfence";
-        # These only tell people.
+        # These handlers only raise alerts.
         split-brain "/usr/local/sbin/mfs-ha drbd-event split-brain";
         pri-lost-after-sb "/usr/local/sbin/mfs-ha drbd-event pri-lost-after-sb";
         pri-on-incon-degr "/usr/local/sbin/mfs-ha drbd-event pri-on-incon-degr";

@@ -36,7 +36,7 @@ end() {
     state=$(sed -n 's/^[0-9]* (.*) \(.\).*/\1/p' "/proc/$pid/stat" 2>/dev/null)
     say "$what (state $state): sent TERM"
     kill -TERM "$pid" 2>/dev/null
-    # A suspended process handles the signal only once it is resumed, which loses no data.
+    # A suspended process cannot handle the signal, so it is killed after the grace period.
     waited=0
     while alive "$pid" && [ $waited -lt "$grace" ]; do sleep 1; waited=$((waited + 1)); done
     alive "$pid" || return 0

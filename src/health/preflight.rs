@@ -751,6 +751,16 @@ mod tests {
         assert_eq!(fixture.failed_preflight_checks().0, ["same-configuration"]);
     }
 
+    #[test]
+    fn resource_files_may_have_different_comments() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let path = ha_layout::drbd_resource_file(&fixture.world.cluster);
+        fixture.world.set_file("node1", &path, "resource mfs {\n    # Old.\n}\n", 0o600);
+        fixture.world.set_file("node2", &path, "# New.\nresource mfs {\n}\n", 0o600);
+
+        assert!(fixture.failed_preflight_checks().0.is_empty());
+    }
+
     /// On the way from DRBD 8.4 to 9 the service moves once between them.
     #[test]
     fn resource_file_may_differ_between_drbd_8_and_9() {

@@ -9,6 +9,7 @@ use crate::fact::release::upstream_version;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::Node;
+use crate::step::config::file::lines_without_comments;
 use crate::step::ha_agent::installation::script_generation;
 
 /// The packages whose versions are compared between the masters. An adoption requires them to be
@@ -208,6 +209,9 @@ fn comparable_content(facts: &HostFacts, path: &str) -> Option<String> {
     facts.files.content(path).map(|text| {
         if path == ha_layout::DRBD_COMMON {
             strip_other_resources_secret(text)
+        } else if path.ends_with(".res") {
+            // Releases word its comments differently, which must not prevent a switchover.
+            lines_without_comments(text).collect()
         } else {
             text.to_owned()
         }
