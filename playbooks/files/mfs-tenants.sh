@@ -3,7 +3,10 @@
 # the whole file system. Standard input is the options file of that mount, which may hold a
 # password.
 #
-# usage: mfs-tenants.sh MASTER PORT [FOLDER MODE OWNER GOAL TRASHTIME QUOTA]...     (MODE and what follows may be empty)        mfs-tenants.sh MASTER PORT --delete FOLDER   MODE: without one, a folder that is there keeps its own, and a new one gets 0770   GOAL: a number of copies, or `class NAME`
+# usage: mfs-tenants.sh MASTER PORT [FOLDER MODE OWNER GOAL TRASHTIME QUOTA]...
+#        mfs-tenants.sh MASTER PORT --delete FOLDER
+# MODE and the arguments after it may be empty. Without a MODE, an existing folder keeps its own,
+# and a new one gets 0770. GOAL is a number of replicas, or `class NAME`.
 set -eu
 master=$1 port=$2
 shift 2

@@ -12,7 +12,7 @@ macro_rules! drbd_state_enum {
         #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd)]
         pub enum $name {
             $($(#[$vmeta])* $variant,)+
-            /// A state that mfsctl does not know, exactly as DRBD printed it.
+            /// A state without a variant of its own, exactly as DRBD printed it.
             Other(String),
         }
 

@@ -1,4 +1,4 @@
-# MooseFS 4 with two masters, three chunkservers and two clients, of which one mounts the root.
+# MooseFS 4 with two masters, three chunkservers and one client, which mounts the root.
 name: four
 vip: 172.16.4.47
 masters: {disk: /dev/ubdb, size: 512MiB}

@@ -80,7 +80,9 @@ fn multipath_blacklist_actions(view: &StepView) -> Result<Vec<HostAction>, StepR
     let file = ManagedFile::new(ha_layout::MULTIPATH_CONF, MULTIPATH_BLACKLIST)
         .with_marker(ha_layout::MULTIPATH_RELOAD_MARKER);
     let mut actions: Vec<HostAction> = file::ensure_file(view, file)?.into_iter().collect();
-    if !actions.is_empty() || view.pending_markers.contains(ha_layout::MULTIPATH_RELOAD_MARKER) {
+
+    let is_changed = actions.iter().any(|action| action.sets_marker(ha_layout::MULTIPATH_RELOAD_MARKER));
+    if is_changed || view.pending_markers.contains(ha_layout::MULTIPATH_RELOAD_MARKER) {
         let reload = HostAction::run(
             "make multipathd close DRBD's devices",
             ["sh", "-c", RELOAD_MULTIPATH_SCRIPT],
