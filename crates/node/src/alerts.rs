@@ -27,6 +27,7 @@ use config::AlertConfig;
 use rustix::fs::Mode;
 pub use text::local_time_zone;
 
+use crate::command_line::find_command;
 use crate::machine::unix_time;
 
 const CONFIG_PATH: &str = "/etc/mfs-alert.conf";
@@ -46,6 +47,27 @@ enum AlertCommandError {
     Other(String),
 }
 
+/// A subcommand of `mfs-alert`.
+#[derive(Clone, Copy)]
+enum AlertCommand {
+    Work,
+    Save,
+    Send,
+    Queue,
+    Test,
+    OnDisk,
+}
+
+/// Every subcommand with its name.
+const SUBCOMMANDS: &[(&str, AlertCommand)] = &[
+    ("work", AlertCommand::Work),
+    ("save", AlertCommand::Save),
+    ("send", AlertCommand::Send),
+    ("queue", AlertCommand::Queue),
+    ("test", AlertCommand::Test),
+    (disk::DISK_SUBCOMMAND, AlertCommand::OnDisk),
+];
+
 /// Runs the `mfs-alert` command that `args` name.
 ///
 /// The exit status is 64 for wrong usage, 75 if the queue stays locked, 78 if the configuration is
@@ -63,16 +85,16 @@ pub fn run_alert_command(args: &[String]) -> ExitCode {
         Ok(conf) => conf,
         Err(reason) => return fail_with_message(&format!("mfs-alert: {reason}"), 78),
     };
-    let result = match command.as_str() {
-        "work" => worker::run_worker(&conf),
-        "save" => {
+    let result = match find_command(SUBCOMMANDS, command) {
+        Some(AlertCommand::Work) => worker::run_worker(&conf),
+        Some(AlertCommand::Save) => {
             housekeeping::create_queue_directories(&conf).and_then(|()| inbox::drain_inbox(&conf))
         }
-        "send" => cli::run_send(&conf, rest),
-        "queue" => cli::run_queue(&conf),
-        "test" => cli::run_test(&conf),
-        disk::DISK_SUBCOMMAND => disk::execute_disk_subcommand(&conf, rest),
-        _ => Err(AlertCommandError::Usage),
+        Some(AlertCommand::Send) => cli::run_send(&conf, rest),
+        Some(AlertCommand::Queue) => cli::run_queue(&conf),
+        Some(AlertCommand::Test) => cli::run_test(&conf),
+        Some(AlertCommand::OnDisk) => disk::execute_disk_subcommand(&conf, rest),
+        None => Err(AlertCommandError::Usage),
     };
 
     match result {

@@ -19,11 +19,34 @@ use std::time::Duration;
 use daemon::DaemonEndpoint;
 use rejoin::ChunkserverRejoin;
 
+use crate::command_line::split_subcommand;
+
 /// The result of a `chunks` command. The error is a message for the operator, and may have several
 /// lines.
 type ChunksResult<T> = std::result::Result<T, String>;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// A subcommand of `chunks`.
+#[derive(Clone, Copy)]
+enum ChunksCommand {
+    Copied,
+    Emptied,
+    Whole,
+    Joined,
+    Spared,
+    Rejoin,
+}
+
+/// Every subcommand with its name.
+const SUBCOMMANDS: &[(&str, ChunksCommand)] = &[
+    ("copied", ChunksCommand::Copied),
+    ("emptied", ChunksCommand::Emptied),
+    ("whole", ChunksCommand::Whole),
+    ("joined", ChunksCommand::Joined),
+    ("spared", ChunksCommand::Spared),
+    ("rejoin", ChunksCommand::Rejoin),
+];
 
 /// Runs the `chunks` command that `args` name. On failure it prints the reason to standard error
 /// and exits with 1.
@@ -40,31 +63,39 @@ fn dispatch_chunks_command(args: &[&str]) -> ChunksResult<()> {
         parse_number(port).map(|port| DaemonEndpoint { host: host.to_owned(), port })
     };
     let seconds = |arg: &str| parse_number(arg).map(Duration::from_secs);
-    match *args {
-        ["copied", master, port] => copies::check_fully_replicated(&endpoint(master, port)?),
-        ["emptied", master, port, node, ref dirs @ ..] => {
+    let unknown_command = || format!("chunks: unknown command {}", args.join(" "));
+
+    match split_subcommand(SUBCOMMANDS, args).ok_or_else(unknown_command)? {
+        (ChunksCommand::Copied, &[master, port]) => {
+            copies::check_fully_replicated(&endpoint(master, port)?)
+        }
+        (ChunksCommand::Emptied, &[master, port, node, ref dirs @ ..]) => {
             copies::check_disks_drained(&endpoint(master, port)?, node, dirs)
         }
-        ["whole", master, port, limit] => {
+        (ChunksCommand::Whole, &[master, port, limit]) => {
             copies::wait_until_no_chunk_missing(&endpoint(master, port)?, seconds(limit)?)
         }
-        ["joined", master, port, limit, ref servers @ ..] => {
+        (ChunksCommand::Joined, &[master, port, limit, ref servers @ ..]) => {
             joined::wait_for_chunkservers(&endpoint(master, port)?, seconds(limit)?, servers)
         }
-        ["spared", address, port] => reload_safety::check_reload_is_safe(&endpoint(address, port)?),
-        [
-            "rejoin",
-            master,
-            port,
-            remote,
-            limit,
-            unit,
-            how,
-            address,
-            own,
-            condition @ ("" | "spared"),
-            ref marks @ ..,
-        ] => ChunkserverRejoin {
+        (ChunksCommand::Spared, &[address, port]) => {
+            reload_safety::check_reload_is_safe(&endpoint(address, port)?)
+        }
+        (
+            ChunksCommand::Rejoin,
+            &[
+                master,
+                port,
+                remote,
+                limit,
+                unit,
+                how,
+                address,
+                own,
+                condition @ ("" | "spared"),
+                ref marks @ ..,
+            ],
+        ) => ChunkserverRejoin {
             master: endpoint(master, port)?,
             port_for_chunkservers: parse_number(remote)?,
             stall_timeout: seconds(limit)?,
@@ -75,7 +106,7 @@ fn dispatch_chunks_command(args: &[&str]) -> ChunksResult<()> {
             markers: marks,
         }
         .reload_and_wait(),
-        _ => Err(format!("chunks: unknown command {}", args.join(" "))),
+        _ => Err(unknown_command()),
     }
 }
 

@@ -188,7 +188,7 @@ const COMMANDS: &[(&str, NodeCommand)] = &[
 impl NodeCommand {
     /// Returns the command called `name`, if there is one.
     pub fn from_name(name: &str) -> Option<Self> {
-        COMMANDS.iter().find(|(known, _)| *known == name).map(|(_, command)| *command)
+        find_command(COMMANDS, name)
     }
 
     /// Returns whether a unit starts this command with the journal as its standard error.
@@ -205,6 +205,21 @@ impl NodeCommand {
             Self::General(_) | Self::Step(_) | Self::Master(_) => false,
         }
     }
+}
+
+/// Returns the command that `table` lists under `name`.
+pub fn find_command<C: Copy>(table: &[(&str, C)], name: &str) -> Option<C> {
+    table.iter().find(|(known, _)| *known == name).map(|(_, command)| *command)
+}
+
+/// Splits `args` into a subcommand and its arguments. Returns `None` if the first argument is
+/// missing or not in `table`.
+pub fn split_subcommand<'a, C: Copy>(
+    table: &[(&str, C)],
+    args: &'a [&'a str],
+) -> Option<(C, &'a [&'a str])> {
+    let (name, rest) = args.split_first()?;
+    Some((find_command(table, name)?, rest))
 }
 
 #[cfg(test)]

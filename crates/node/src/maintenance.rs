@@ -24,6 +24,7 @@ use moosefs::protocol::{
 use rustix::fs::Mode;
 
 use crate::chunks::daemon::DaemonEndpoint;
+use crate::command_line::split_subcommand;
 use crate::machine::unix_time;
 use crate::subprocess::run_in_thread_with_timeout;
 use crate::{files, neighbours};
@@ -36,14 +37,39 @@ const USAGE: &str = "usage: mfs-maintenance limit IP:PORT SECONDS MASTER PORT BY
 /// every 20 seconds.
 const DELEGATED_RETENTION_SECONDS: i64 = 300;
 
+/// A subcommand of `mfs-maintenance`.
+#[derive(Clone, Copy)]
+enum MaintenanceCommand {
+    Limit,
+    Both,
+    Clear,
+    List,
+    Expire,
+    Install,
+}
+
+/// Every subcommand with its name.
+const SUBCOMMANDS: &[(&str, MaintenanceCommand)] = &[
+    ("limit", MaintenanceCommand::Limit),
+    ("both", MaintenanceCommand::Both),
+    ("clear", MaintenanceCommand::Clear),
+    ("list", MaintenanceCommand::List),
+    ("expire", MaintenanceCommand::Expire),
+    ("install", MaintenanceCommand::Install),
+];
+
 /// Runs the `mfs-maintenance` command that `args` name. The exit code is 64 for wrong usage, and 1
 /// for other failures.
 pub fn run_maintenance_command(args: &[String]) -> ExitCode {
     rustix::process::umask(Mode::from_raw_mode(0o022));
     let dir = PathBuf::from(crate::resolve_config_path(LIMITS_DIRECTORY, "MFS_MAINTENANCE_DIR"));
     let argv: Vec<&str> = args.iter().map(String::as_str).collect();
-    let result = match argv[..] {
-        ["limit", server, seconds, master, port, by, note] => {
+    let Some(invocation) = split_subcommand(SUBCOMMANDS, &argv) else {
+        return fail_with_message(USAGE, 64);
+    };
+
+    let result = match invocation {
+        (MaintenanceCommand::Limit, &[server, seconds, master, port, by, note]) => {
             let Some(end) =
                 seconds.parse().ok().and_then(|seconds| unix_time().checked_add(seconds))
             else {
@@ -56,9 +82,9 @@ pub fn run_maintenance_command(args: &[String]) -> ExitCode {
             );
             write_file_durably(&dir.join(server), line.as_bytes(), 0o644)
         }
-        ["both", server] => mark_known_to_both_masters(&dir.join(server)),
-        ["clear", server] => files::remove_if_exists(&dir.join(server)),
-        ["list", ..] => read_limits(&dir).try_for_each(|limit| {
+        (MaintenanceCommand::Both, &[server]) => mark_known_to_both_masters(&dir.join(server)),
+        (MaintenanceCommand::Clear, &[server]) => files::remove_if_exists(&dir.join(server)),
+        (MaintenanceCommand::List, _) => read_limits(&dir).try_for_each(|limit| {
             writeln!(
                 io::stdout(),
                 "{} {} {}",
@@ -67,9 +93,9 @@ pub fn run_maintenance_command(args: &[String]) -> ExitCode {
                 limit.description
             )
         }),
-        ["expire", ..] => return end_expired_maintenance(&dir),
+        (MaintenanceCommand::Expire, _) => return end_expired_maintenance(&dir),
         // mfsctl uses this to install the copy of this program that the timer runs.
-        ["install", path] => File::open("/proc/self/exe")
+        (MaintenanceCommand::Install, &[path]) => File::open("/proc/self/exe")
             .and_then(|executable| write_file_durably(Path::new(path), executable, 0o755)),
         _ => return fail_with_message(USAGE, 64),
     };

@@ -34,8 +34,49 @@ use rustix::fs::Mode;
 use system::SystemTools;
 pub use verify::run_verify_in_background;
 
+use crate::command_line::split_subcommand;
+
 /// The result of a `metadata` command. The error is a sentence for the operator.
 type RestoreResult<T> = std::result::Result<T, String>;
+
+/// A subcommand of `metadata`.
+#[derive(Clone, Copy)]
+enum MetadataCommand {
+    Gather,
+    Kept,
+    Backups,
+    Verify,
+    Begin,
+    Finish,
+    Forget,
+    Keep,
+    Receive,
+    Arrived,
+    Build,
+    Install,
+    Untouched,
+    Afresh,
+    Follow,
+}
+
+/// Every subcommand with its name.
+const SUBCOMMANDS: &[(&str, MetadataCommand)] = &[
+    ("gather", MetadataCommand::Gather),
+    ("kept", MetadataCommand::Kept),
+    ("backups", MetadataCommand::Backups),
+    ("verify", MetadataCommand::Verify),
+    ("begin", MetadataCommand::Begin),
+    ("finish", MetadataCommand::Finish),
+    ("forget", MetadataCommand::Forget),
+    ("keep", MetadataCommand::Keep),
+    ("receive", MetadataCommand::Receive),
+    ("arrived", MetadataCommand::Arrived),
+    ("build", MetadataCommand::Build),
+    ("install", MetadataCommand::Install),
+    ("untouched", MetadataCommand::Untouched),
+    ("afresh", MetadataCommand::Afresh),
+    ("follow", MetadataCommand::Follow),
+];
 
 /// Runs the `metadata` command that `args` name and prints its report. On failure it prints the
 /// reason to standard error and exits with 1.
@@ -56,70 +97,93 @@ fn dispatch_metadata_command(args: &[&str]) -> RestoreResult<String> {
     let path = Path::new::<str>;
     let no_report = |()| String::new();
     let programs = SystemTools::with_system_path();
-    match *args {
-        ["gather", dir] => gather::run_gather(&programs, &resolve_source_path(dir)?).map(no_report),
-        ["kept", ref dirs @ ..] => gather::run_gather_saved_copies(&programs, dirs).map(no_report),
-        ["backups", dir, cluster, named] => {
+    let unknown_command = || format!("mfs-restore: unknown command {}", args.join(" "));
+
+    match split_subcommand(SUBCOMMANDS, args).ok_or_else(unknown_command)? {
+        (MetadataCommand::Gather, &[dir]) => {
+            gather::run_gather(&programs, &resolve_source_path(dir)?).map(no_report)
+        }
+        (MetadataCommand::Kept, dirs) => {
+            gather::run_gather_saved_copies(&programs, dirs).map(no_report)
+        }
+        (MetadataCommand::Backups, &[dir, cluster, named]) => {
             gather::run_gather_backups(path(dir), cluster, optional_argument(named).map(path))
                 .map(no_report)
         }
-        ["verify", scratch, seconds] => verify::run_verify(path(scratch), parse_number(seconds)?),
-        ["begin", home, run, plan] => {
+        (MetadataCommand::Verify, &[scratch, seconds]) => {
+            verify::run_verify(path(scratch), parse_number(seconds)?)
+        }
+        (MetadataCommand::Begin, &[home, run, plan]) => {
             records::record_restore_begin(path(home), run, plan).map(no_report)
         }
-        ["finish", home, run, how] => {
+        (MetadataCommand::Finish, &[home, run, how]) => {
             records::record_restore_end(path(home), run, how).map(no_report)
         }
-        ["forget", home, run] => records::remove_rehearsal(path(home), run).map(no_report),
-        ["keep", work, from, name, how] => {
+        (MetadataCommand::Forget, &[home, run]) => {
+            records::remove_rehearsal(path(home), run).map(no_report)
+        }
+        (MetadataCommand::Keep, &[work, from, name, how]) => {
             let from = resolve_source_path(from)?;
             let how = how.parse()?;
             with_work_directory_lock(work, |work| {
                 Ok(preserve::preserve_copy(work, &from, name, how)?.render_report())
             })
         }
-        ["receive", work, name, bytes] => with_work_directory_lock(work, |work| {
-            copy::prepare_to_receive_copy(work, name, parse_number(bytes)?)
-        }),
-        ["arrived", work, name] => {
+        (MetadataCommand::Receive, &[work, name, bytes]) => {
+            with_work_directory_lock(work, |work| {
+                copy::prepare_to_receive_copy(work, name, parse_number(bytes)?)
+            })
+        }
+        (MetadataCommand::Arrived, &[work, name]) => {
             with_work_directory_lock(work, |work| copy::accept_received_copy(&work.join(name)))
                 .map(no_report)
         }
-        ["build", work, config, id, version, base, extension, ref metadata @ ..] => {
+        (
+            MetadataCommand::Build,
+            &[work, config, id, version, base, extension, ref metadata @ ..],
+        ) => with_work_directory_lock(work, |work| {
+            let request = rebuild::RebuildRequest {
+                work,
+                config: path(config),
+                file_system_id: optional_argument(id),
+                target_version: parse_number(version.trim_start_matches('='))?,
+                stop_at_target: version.starts_with('='),
+                base: work.join(base),
+                extension: optional_argument(extension).map(|name| work.join(name)),
+            };
+            request.build_metadata(&programs, metadata)
+        }),
+        (MetadataCommand::Install, &[work, data, archive, user, group]) => {
             with_work_directory_lock(work, |work| {
-                let request = rebuild::RebuildRequest {
+                install::install_metadata(
+                    &programs,
                     work,
-                    config: path(config),
-                    file_system_id: optional_argument(id),
-                    target_version: parse_number(version.trim_start_matches('='))?,
-                    stop_at_target: version.starts_with('='),
-                    base: work.join(base),
-                    extension: optional_argument(extension).map(|name| work.join(name)),
-                };
-                request.build_metadata(&programs, metadata)
+                    path(data),
+                    path(archive),
+                    &format!("{user}:{group}"),
+                )
             })
         }
-        ["install", work, data, archive, user, group] => with_work_directory_lock(work, |work| {
-            install::install_metadata(
-                &programs,
-                work,
-                path(data),
-                path(archive),
-                &format!("{user}:{group}"),
-            )
-        }),
-        ["untouched", work, data, archive] => {
+        (MetadataCommand::Untouched, &[work, data, archive]) => {
             install::check_untouched(path(work), path(data), path(archive)).map(no_report)
         }
-        ["afresh", work, unit, dir] => with_work_directory_lock(work, |work| {
+        (MetadataCommand::Afresh, &[work, unit, dir]) => with_work_directory_lock(work, |work| {
             metalogger::reset_metalogger(&programs, work, unit, path(dir))
         })
         .map(no_report),
-        ["follow", work, unit, dir, seconds] => with_work_directory_lock(work, |work| {
-            metalogger::resync_metalogger(&programs, work, unit, path(dir), parse_number(seconds)?)
-        })
-        .map(no_report),
-        _ => Err(format!("mfs-restore: unknown command {}", args.join(" "))),
+        (MetadataCommand::Follow, &[work, unit, dir, seconds]) => {
+            with_work_directory_lock(work, |work| {
+                metalogger::resync_metalogger(
+                    &programs,
+                    work,
+                    unit,
+                    path(dir),
+                    parse_number(seconds)?,
+                )
+            })
+            .map(no_report)
+        }
+        _ => Err(unknown_command()),
     }
 }
 

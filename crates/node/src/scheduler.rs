@@ -23,6 +23,7 @@ use context::{JobContext, JobError, utc_offset};
 use jobs::{ExpiryPause, Job, JobResult, JobTask};
 use rustix::fs::Mode;
 
+use crate::command_line::split_subcommand;
 use crate::machine::unix_time;
 use crate::subprocess::run_with_timeout;
 use crate::{files, log_message};
@@ -36,17 +37,40 @@ usage: mfs-jobs COMMAND
 /// The exit status of a job that cannot run now, and is tried again by the timer.
 const POSTPONED_STATUS: u8 = 75;
 
+/// A subcommand of `mfs-jobs`.
+#[derive(Clone, Copy)]
+enum JobsCommand {
+    Tick,
+    SendState,
+    Run,
+    SetPause,
+    List,
+}
+
+/// Every subcommand with its name.
+const SUBCOMMANDS: &[(&str, JobsCommand)] = &[
+    ("tick", JobsCommand::Tick),
+    ("send-state", JobsCommand::SendState),
+    ("run", JobsCommand::Run),
+    ("set-pause", JobsCommand::SetPause),
+    ("list", JobsCommand::List),
+];
+
 /// Runs the `mfs-jobs` command that `args` name. The exit status is 64 for wrong usage, 75 for a
 /// postponed job, and 1 for a failure.
 pub fn run_jobs_command(args: &[String]) -> ExitCode {
     rustix::process::umask(Mode::from_raw_mode(0o077));
+    let print_usage = || crate::print_with_status((USAGE.to_owned(), 64));
+    let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    let Some(invocation) = split_subcommand(SUBCOMMANDS, &argv) else { return print_usage() };
+
     let with_context =
         |command: &dyn Fn(&JobContext) -> Result<(), JobError>| command(&JobContext::load()?);
-    let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["tick"] => with_context(&run_tick),
-        ["send-state"] => with_context(&exchange::send_state),
-        ["run", name] => with_context(&|context| run_job(context, name).map(drop)),
-        ["run", "--json", name] => with_context(&|context| {
+    let result = match invocation {
+        (JobsCommand::Tick, &[]) => with_context(&run_tick),
+        (JobsCommand::SendState, &[]) => with_context(&exchange::send_state),
+        (JobsCommand::Run, &[name]) => with_context(&|context| run_job(context, name).map(drop)),
+        (JobsCommand::Run, &["--json", name]) => with_context(&|context| {
             let result = context
                 .own_jobs()
                 .any(|job| job.name == name)
@@ -55,17 +79,17 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
             crate::print_with_status((serde_json::to_string(&result)?, 0));
             Ok(())
         }),
-        ["set-pause", pause] => {
+        (JobsCommand::SetPause, &[pause]) => {
             with_context(&|context| set_pause(context, &serde_json::from_str(pause)?))
         }
-        ["list"] => with_context(&|context| {
+        (JobsCommand::List, &[]) => with_context(&|context| {
             let lines = context
                 .own_jobs()
                 .map(|job| format!("{:18} {}, {}\n", job.name, job.description(), job.schedule));
             crate::print_with_status((lines.collect(), 0));
             Ok(())
         }),
-        _ => return crate::print_with_status((USAGE.to_owned(), 64)),
+        _ => return print_usage(),
     };
 
     match result {
