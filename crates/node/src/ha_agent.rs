@@ -60,6 +60,8 @@ const DRBD_POLL_INTERVAL_MS: Millis = 250;
 /// How often the background write of the persistent state is polled while a request waits for it.
 const PERSIST_POLL_INTERVAL_MS: Millis = 20;
 
+const ROLE_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A message from another thread to the agent's event loop.
 enum AgentMessage {
     /// Another process has changed a state file.
@@ -305,7 +307,7 @@ impl HaAgent {
         {
             let _lock = files::acquire_lock_file(
                 &self.settings.run_dir.join("wish.lock"),
-                Duration::from_secs(1),
+                ROLE_LOCK_TIMEOUT,
             );
             self.files.refresh();
             if self.files.requested_role() == RequestedRole::Undecided {

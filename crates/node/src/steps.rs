@@ -40,6 +40,10 @@ use crate::machine::uptime_ms;
 use crate::settings::HaSettings;
 use crate::{log_message, subprocess};
 
+const DRBD_DOWN_TIMEOUT_SECS: u64 = 30;
+const KEEPALIVED_QUERY_TIMEOUT_SECS: u64 = 10;
+const KEEPALIVED_RESTART_MARGIN_SECS: u64 = 100;
+
 /// The number of stops of mfsmaster that the HA agent has begun. A start that began before the
 /// latest stop is cancelled.
 static STOP_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -245,7 +249,7 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
         FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => {
             replication::bring_resource_up(context)
         }
-        FailoverStep::DrbdDown => context.run_drbdadm(30, "down"),
+        FailoverStep::DrbdDown => context.run_drbdadm(DRBD_DOWN_TIMEOUT_SECS, "down"),
         FailoverStep::FullResync => rollback::discard_disk(context),
         FailoverStep::KeepRolledBackDisk => rollback::keep_disk(context),
         FailoverStep::KillMaster => master_stop::kill_hung_master(context),
@@ -259,9 +263,12 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
 fn restart_keepalived(context: &StepContext) -> Result<(), String> {
     // A stopped keepalived was stopped on purpose, and one that has crashed is restarted by
     // systemd.
-    if context::run_with_timeout(10, "systemctl", &["is-active", "keepalived"]).as_deref()
-        != Ok("active")
-    {
+    let state = context::run_with_timeout(
+        KEEPALIVED_QUERY_TIMEOUT_SECS,
+        "systemctl",
+        &["is-active", "keepalived"],
+    );
+    if state.as_deref() != Ok("active") {
         return Ok(());
     }
 
@@ -275,7 +282,7 @@ fn restart_keepalived(context: &StepContext) -> Result<(), String> {
     raise_alert(AlertSeverity::Warning, "keepalived-restarted", &message);
 
     let restarted = context::run_with_timeout(
-        context.settings.stop_timeout + 100,
+        context.settings.stop_timeout + KEEPALIVED_RESTART_MARGIN_SECS,
         "systemctl",
         &["restart", "keepalived"],
     );

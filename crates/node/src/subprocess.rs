@@ -58,7 +58,18 @@ pub enum ProgramError {
 /// # Errors
 /// The program's output if it failed, or a message that it could not start or did not end in time.
 pub fn run_with_timeout(timeout: Duration, command: &mut Command) -> Result<String, String> {
-    run_cancellable(timeout, command, || false).map_err(|error| error.to_string())
+    run_with_typed_error(timeout, command).map_err(|error| error.to_string())
+}
+
+/// Like [`run_with_timeout`], for callers that act on the kind of failure.
+///
+/// # Errors
+/// The program could not be started, failed, or did not end in time.
+pub fn run_with_typed_error(
+    timeout: Duration,
+    command: &mut Command,
+) -> Result<String, ProgramError> {
+    run_cancellable(timeout, command, || false)
 }
 
 /// Like [`run_with_timeout`], but also ends the program as soon as `cancelled` returns true, and

@@ -21,6 +21,7 @@ use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
 use crate::settings::HaSettings;
 use crate::state_files::{CHECKPOINT_FILE, StateFiles, process_start_stamp, wake_agent};
+use crate::subprocess::ProgramError;
 use crate::supervision::lease_guard;
 use crate::{crash_record, files, log_failure, log_message, print_with_status, steps, subprocess};
 
@@ -38,6 +39,11 @@ const SILENCE_TIMEOUT_SECS: u32 = 30;
 const CONNECT_ATTEMPTS: u32 = 250;
 const FENCE_CONNECT_ATTEMPTS: u32 = 10;
 const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+const FORCE_PRIMARY_TIMEOUT: Duration = Duration::from_secs(40);
+const SYSTEM_STATE_TIMEOUT: Duration = Duration::from_secs(5);
+const ROLE_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const ALERT_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs `command` with the arguments that follow its name.
 pub fn run_agent_command(
@@ -300,7 +306,7 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
 
     log_message(&format!("force-primary: by hand, with the disk {disk}"));
     subprocess::run_with_timeout(
-        Duration::from_secs(40),
+        FORCE_PRIMARY_TIMEOUT,
         Command::new("drbdadm").args(["primary", "--force", &settings.resource]),
     )?;
     if !machine.read_drbd_state(settings).is_primary() {
@@ -328,11 +334,14 @@ fn run_stop_all(settings: &HaSettings) -> ExitCode {
 }
 
 fn is_shutting_down() -> bool {
-    let (Ok(state) | Err(state)) = subprocess::run_with_timeout(
-        Duration::from_secs(5),
+    let result = subprocess::run_with_typed_error(
+        SYSTEM_STATE_TIMEOUT,
         Command::new("systemctl").arg("is-system-running"),
     );
-    state == "stopping"
+    match result {
+        Ok(state) | Err(ProgramError::Failed { output: state }) => state == "stopping",
+        Err(_) => false,
+    }
 }
 
 /// Has the HA agent record the checkpoint that reveals a rollback to any earlier snapshot.
@@ -358,8 +367,7 @@ fn demote_unless_paused(settings: &HaSettings) {
         return;
     }
 
-    let lock =
-        files::acquire_lock_file(&settings.run_dir.join("wish.lock"), Duration::from_secs(5));
+    let lock = files::acquire_lock_file(&settings.run_dir.join("wish.lock"), ROLE_LOCK_TIMEOUT);
     files.write_value("wish", "stop");
 
     // An earlier notification from keepalived may still arrive, and must not override this one.
@@ -370,7 +378,7 @@ fn demote_unless_paused(settings: &HaSettings) {
     // `/run` is lost at a shutdown, so unsent alerts are saved to the disk.
     if settings.alert_inbox.is_dir() {
         let _ = subprocess::run_with_timeout(
-            Duration::from_secs(5),
+            ALERT_SAVE_TIMEOUT,
             Command::new(&settings.program).args(["alert", "save"]),
         );
     }

@@ -26,6 +26,12 @@ pub type ControlResponse = (u8, String);
 /// other, its writes stay frozen or the node does not become Primary.
 pub const FENCE_GRANTED_STATUS: u8 = 4;
 
+/// Must be one second, because [`send_request`] counts each timeout as a second of silence.
+const RESPONSE_READ_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_READ_TIMEOUT: Duration = Duration::from_millis(500);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const MAX_REQUEST_BYTES: u64 = 1 << 18;
+
 /// A command's request about a rollback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RollbackRequest {
@@ -103,13 +109,11 @@ impl ControlRequest {
             Self::DeclineElection(reason) => format!("decline {}\n", to_single_line(reason)),
             Self::MasterExited(description) => format!("exited {}\n", to_single_line(description)),
             Self::Operator(request) => format!("{}\n", request.encode()),
-            plain => format!(
-                "{}\n",
-                REQUEST_KEYWORDS
-                    .iter()
-                    .find(|(_, known)| known == plain)
-                    .map_or("", |(keyword, _)| keyword)
-            ),
+            plain => {
+                let entry = REQUEST_KEYWORDS.iter().find(|(_, known)| known == plain);
+                let keyword = entry.map_or("", |(keyword, _)| keyword);
+                format!("{keyword}\n")
+            }
         }
     }
 
@@ -151,6 +155,7 @@ pub fn send_request(
 ) -> Result<ControlResponse, ControlRequestError> {
     let mut stream = connect_to_agent(settings).map_err(|_| ControlRequestError::NotRunning)?;
     stream.write_all(request.encode().as_bytes()).map_err(|_| ControlRequestError::NotRunning)?;
+
     let mut reader = BufReader::new(stream);
     let mut line_buffer = String::new();
     let mut silent_seconds = 0;
@@ -163,16 +168,7 @@ pub fn send_request(
                 silent_seconds = 0;
                 heartbeats += 1;
             }
-            _ => {
-                let (status, message) = line_buffer
-                    .strip_suffix('\n')
-                    .and_then(|line_buffer| line_buffer.split_once(' '))
-                    .ok_or(ControlRequestError::NotRunning)?;
-                return Ok((
-                    status.parse().map_err(|_| ControlRequestError::NotRunning)?,
-                    message.to_owned(),
-                ));
-            }
+            _ => return parse_response(&line_buffer).ok_or(ControlRequestError::NotRunning),
         }
 
         if silent_seconds >= silence_timeout {
@@ -180,6 +176,12 @@ pub fn send_request(
         }
     }
     Err(ControlRequestError::TimedOut)
+}
+
+/// Parses the line `STATUS MESSAGE`. Returns `None` if it is malformed or lacks its newline.
+fn parse_response(line: &str) -> Option<ControlResponse> {
+    let (status, message) = line.strip_suffix('\n')?.split_once(' ')?;
+    Some((status.parse().ok()?, message.to_owned()))
 }
 
 /// Connects to the agent's control socket, with a read timeout of one second. Fails at once if the
@@ -192,9 +194,10 @@ fn connect_to_agent(settings: &HaSettings) -> std::io::Result<UnixStream> {
         None,
     )?;
     rustix::net::connect(&socket, &SocketAddrUnix::new(settings.run_dir.join("socket"))?)?;
+
     let stream = UnixStream::from(socket);
     stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(Duration::from_secs(1)))?;
+    stream.set_read_timeout(Some(RESPONSE_READ_TIMEOUT))?;
     Ok(stream)
 }
 
@@ -208,15 +211,17 @@ pub(super) fn spawn_socket_listener(
     let _ = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket).ok()?;
     let _ = fs::set_permissions(&socket, PermissionsExt::from_mode(0o600));
+
     let accept_loop = move || {
         for stream in listener.incoming() {
             match stream {
-                Ok(stream) => drop(
-                    read_request(&stream)
-                        .map(|request| sender.send(AgentMessage::ControlRequest(request, stream))),
-                ),
+                Ok(stream) => {
+                    if let Some(request) = read_request(&stream) {
+                        let _ = sender.send(AgentMessage::ControlRequest(request, stream));
+                    }
+                }
                 // For example, the process has no free file descriptor.
-                Err(_) => thread::sleep(Duration::from_millis(100)),
+                Err(_) => thread::sleep(ACCEPT_RETRY_DELAY),
             }
         }
     };
@@ -227,12 +232,15 @@ pub(super) fn spawn_socket_listener(
 /// the agent, or sends no valid request within half a second. A client that is too slow tries
 /// again.
 fn read_request(stream: &UnixStream) -> Option<ControlRequest> {
-    rustix::net::sockopt::socket_peercred(stream)
-        .ok()
-        .filter(|credentials| credentials.uid == rustix::process::geteuid())?;
-    stream.set_read_timeout(Some(Duration::from_millis(500))).ok()?;
+    let client = rustix::net::sockopt::socket_peercred(stream).ok()?;
+    if client.uid != rustix::process::geteuid() {
+        return None;
+    }
+
+    stream.set_read_timeout(Some(REQUEST_READ_TIMEOUT)).ok()?;
     let mut text = String::new();
-    BufReader::new(stream.take(1 << 18)).read_line(&mut text).ok()?;
+    BufReader::new(stream.take(MAX_REQUEST_BYTES)).read_line(&mut text).ok()?;
+
     // A client that does not read must not block the agent.
     stream.set_nonblocking(true).ok()?;
     ControlRequest::parse(text.strip_suffix('\n')?)
@@ -240,10 +248,10 @@ fn read_request(stream: &UnixStream) -> Option<ControlRequest> {
 
 /// Writes `text` to a client without blocking, and returns whether that client is still connected.
 pub fn write_to_client(mut stream: &UnixStream, text: &str) -> bool {
-    stream
-        .write_all(text.as_bytes())
-        .err()
-        .is_none_or(|error| error.kind() == ErrorKind::WouldBlock)
+    match stream.write_all(text.as_bytes()) {
+        Ok(()) => true,
+        Err(error) => error.kind() == ErrorKind::WouldBlock,
+    }
 }
 
 /// Starts a thread that wakes the event loop whenever something is written to the wake-up pipe.
@@ -255,12 +263,16 @@ pub(super) fn spawn_pipe_listener(
     // The pipe is also opened for writing, so that reading never reaches its end.
     let mut pipe =
         OpenOptions::new().read(true).write(true).open(settings.run_dir.join("wake")).ok()?;
-    pipe.metadata().ok().filter(|pipe| pipe.file_type().is_fifo())?;
-    Builder::new()
-        .spawn(move || {
-            while matches!(pipe.read(&mut [0; 512]), Ok(1..))
-                && sender.send(AgentMessage::StateFilesChanged).is_ok()
-            {}
-        })
-        .ok()
+    if !pipe.metadata().ok()?.file_type().is_fifo() {
+        return None;
+    }
+
+    let read_loop = move || {
+        while matches!(pipe.read(&mut [0; 512]), Ok(1..)) {
+            if sender.send(AgentMessage::StateFilesChanged).is_err() {
+                break;
+            }
+        }
+    };
+    Builder::new().spawn(read_loop).ok()
 }

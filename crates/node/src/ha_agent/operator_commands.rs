@@ -114,16 +114,15 @@ impl HaAgent {
         &mut self,
         request: &OperatorRequest,
     ) -> Result<(), String> {
-        let outcome = if needs_stop_marker(request) {
-            match self.check_command(request.command()) {
-                Ok(()) => write_stop_marker(&self.settings, request)
-                    .and_then(|change| self.run_stop_request(request, change)),
-                Err(reason) => self.outcome_of_refusal(request, reason),
-            }
-        } else {
-            self.run_operator_request(request)
-        };
-        outcome.map(drop)
+        if !needs_stop_marker(request) {
+            return self.run_operator_request(request).map(drop);
+        }
+        if let Err(reason) = self.check_command(request.command()) {
+            return self.outcome_of_refusal(request, reason).map(drop);
+        }
+
+        let change = write_stop_marker(&self.settings, request)?;
+        self.run_stop_request(request, change).map(drop)
     }
 
     /// Passes a request to the core that needs only the run directory.
@@ -147,11 +146,13 @@ impl HaAgent {
             StopMarkerChange::Removed => String::new(),
             StopMarkerChange::Unchanged => return Ok(String::new()),
         };
+
         let command = request.command();
         self.prepare_command(command);
         // The marker was written ahead of the command, which applies to the state before that
         // write.
         self.core.persistent.stay_down = command == OperatorCommand::ClearStayDown;
+
         // If a pause has begun during the write, the stop is recorded all the same, and takes
         // effect when the pause ends.
         let decision = self.decide_command(command).ok();
@@ -173,13 +174,15 @@ impl HaAgent {
                 self.settings.run_dir.display()
             )
         })?;
+
         if let Some(mut decision) = decision {
             // These two have stored the health already, and their change of health is no problem to
             // report.
-            if matches!(
+            let has_stored_health = matches!(
                 request,
                 OperatorRequest::BeginSwitchover { .. } | OperatorRequest::StayDown { .. }
-            ) {
+            );
+            if has_stored_health {
                 decision.actions.retain(|action| !matches!(action, CoreAction::SetHealthy(_)));
             }
             self.carry_out_command(decision);
@@ -195,7 +198,6 @@ impl HaAgent {
         stop_message: &str,
     ) -> std::io::Result<String> {
         let runtime = &self.core.runtime;
-        let peer = &self.settings.peer;
         let line = match request {
             OperatorRequest::Hold { seconds, reason, operator } => {
                 self.files.save_hold(runtime, reason, operator)?;
@@ -220,17 +222,10 @@ impl HaAgent {
                 .unwrap_or_default()
             }
             OperatorRequest::BeginSwitchover { seconds, run, store } => {
-                let requester = text_or(run, "by-hand");
-                let marker = format!("{peer} {requester}{}", if *store { " store" } else { "" });
-                self.files.save_switchover_begin(runtime, requester, &marker)?;
-                let _ = files::write_atomically(
-                    &self.settings.run_dir.join("timeline"),
-                    &format!("{} yield: begin", uptime_ms() / 10),
-                );
-                format!(
-                    "yield: switchover to {peer} begins, for {seconds} s at most: {}",
-                    text_or(run, "by hand")
-                )
+                self.store_switchover_begin(run, *store)?;
+                let peer = &self.settings.peer;
+                let requester = text_or(run, "by hand");
+                format!("yield: switchover to {peer} begins, for {seconds} s at most: {requester}")
             }
             OperatorRequest::CommitSwitchover => {
                 // Another process may demote this node as soon as the file is gone, and this line
@@ -259,10 +254,23 @@ impl HaAgent {
                 "come-back: this node may serve and take over again".to_owned()
             }
         };
+
         if !line.is_empty() {
             log_message(&line);
         }
         Ok(line)
+    }
+
+    /// Writes the run files of a switchover that `run` has requested, and starts its timeline.
+    fn store_switchover_begin(&mut self, run: &str, save_metadata: bool) -> std::io::Result<()> {
+        let requester = text_or(run, "by-hand");
+        let suffix = if save_metadata { " store" } else { "" };
+        let marker = format!("{} {requester}{suffix}", self.settings.peer);
+        self.files.save_switchover_begin(&self.core.runtime, requester, &marker)?;
+
+        let first_entry = format!("{} yield: begin", uptime_ms() / 10);
+        let _ = files::write_atomically(&self.settings.run_dir.join("timeline"), &first_entry);
+        Ok(())
     }
 
     /// Brings the core up to date for `command`. A process that only stores decisions has just

@@ -36,13 +36,14 @@ const REFUSAL_MESSAGES: [&str; 4] = [
     "incompatible DRBD",
 ];
 
+const DMESG_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Returns why DRBD is `StandAlone` according to the kernel log, and saves that cause. Returns the
 /// saved cause if the log no longer shows one or cannot be read, and `None` if there is none
 /// either.
 pub(super) fn read_standalone_cause(settings: &HaSettings) -> Option<StandAloneCause> {
     let kernel_log =
-        subprocess::run_with_timeout(Duration::from_secs(10), &mut Command::new("dmesg"))
-            .unwrap_or_default();
+        subprocess::run_with_timeout(DMESG_TIMEOUT, &mut Command::new("dmesg")).unwrap_or_default();
     let logged = parse_standalone_cause(&kernel_log, &settings.resource, &settings.minor);
 
     let path = settings.run_dir.join(SAVED_CAUSE_FILE);

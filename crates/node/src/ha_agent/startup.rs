@@ -27,6 +27,8 @@ const FENCE_EXIT_REPLY_WAIT_MS: Millis = 300;
 const EXIT_POLL_INTERVAL_MS: Millis = 50;
 const WATCH_RENEWAL_INTERVAL_MS: Millis = 60_000;
 
+const CORE_LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The threads that listen on the agent's control socket and on its wake-up pipe.
 #[derive(Default)]
 pub struct ControlEndpoints {
@@ -66,7 +68,7 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
     let mut supervision = AgentSupervision::for_daemon(settings);
     let _lock = try_lock_core(settings).unwrap_or_else(|dir| {
         log_message("waits for another mfs-ha that decides on this node");
-        while !files::try_lock_within(&dir, Duration::from_secs(1)) {
+        while !files::try_lock_within(&dir, CORE_LOCK_ATTEMPT_TIMEOUT) {
             supervision.on_waiting_for_core_lock(settings);
         }
         Some(dir)

@@ -33,20 +33,16 @@ pub fn create_stop_marker(
 ) -> StopMarkerResult {
     let var = &settings.var_dir;
     let marker = settings.var_dir.join("down");
-    if files::read_optional(&marker)
-        .map_err(|error| format!("stay-down: refused: cannot read {}: {error}", marker.display()))?
-        .is_some()
-    {
+    let existing = files::read_optional(&marker).map_err(|error| {
+        format!("stay-down: refused: cannot read {}: {error}", marker.display())
+    })?;
+    if existing.is_some() {
         return Ok(StopMarkerChange::Unchanged);
     }
 
     let _ = files::remove_if_exists(&var.join("stored"));
-    if files::write_durably(
-        &marker,
-        &format!("{} {reason}\n{operator}\n{version}", Timestamp::now().as_second()),
-    )
-    .is_err()
-    {
+    let content = format!("{} {reason}\n{operator}\n{version}", Timestamp::now().as_second());
+    if files::write_durably(&marker, &content).is_err() {
         let _ = files::remove_if_exists(&marker);
         return Err(format!(
             "stay-down: refused: {} cannot be written, so a boot would start it again: is the disk \

@@ -96,13 +96,14 @@ impl VoteCounter {
             self.last_claim = Some(replies);
         }
 
-        let all_replied = (replies.granted_by | replies.refused_by | replies.silent)
-            & witness_set.members()
-            == witness_set.members();
-        if all_replied {
-            self.pending.remove(&query_id);
+        let members = witness_set.members();
+        let finished = replies.granted_by | replies.refused_by | replies.silent;
+        if finished & members != members {
+            return None;
         }
-        all_replied.then(|| (replies.verb, replies.count(witness_set, is_primary)))
+
+        self.pending.remove(&query_id);
+        Some((replies.verb, replies.count(witness_set, is_primary)))
     }
 
     pub fn clear_last_claim(&mut self) {
@@ -141,12 +142,8 @@ pub fn report_witness_quorum(tick: &TickContext, count: &VoteCount) {
         }
 
         tick.files.update_value("minority", Some("told"));
-        if claim_notification_slot(
-            &tick.settings.run_dir.join("told-minority"),
-            tick.now,
-            SECONDS_PER_DAY,
-            "minority",
-        ) {
+        let last_alert_file = tick.settings.run_dir.join("told-minority");
+        if claim_notification_slot(&last_alert_file, tick.now, SECONDS_PER_DAY, "minority") {
             let peer = &tick.settings.peer;
             let message = format!(
                 "{answered} of {total} witnesses answer, no majority: clients are served, but if \
@@ -173,40 +170,34 @@ pub fn query_vote_holders(
         let query_holder = move |witness: SocketAddr| {
             let context =
                 Some(RequestContext { report: None, ..checkpoints.request_context(witness.ip()) });
-            witness_client::query_vote_status(
-                witness,
-                timeout,
-                &WitnessRequest {
-                    resource,
-                    node,
-                    secret,
-                    verb: WitnessVerb::Get,
-                    token: 0,
-                    context,
-                },
-            )
+            let request = WitnessRequest {
+                resource,
+                node,
+                secret,
+                verb: WitnessVerb::Get,
+                token: 0,
+                context,
+            };
+            witness_client::query_vote_status(witness, timeout, &request)
         };
 
-        let spawn_query = |witness| {
-            (
-                witness,
-                std::thread::Builder::new().spawn_scoped(scope, move || query_holder(witness)),
-            )
-        };
-        let queries: Vec<_> =
-            configured_witnesses(settings).1.into_iter().map(spawn_query).collect();
-        queries
-            .into_iter()
-            .map(|(witness, queries)| {
-                (
-                    witness,
-                    queries.map_or_else(
-                        |_| query_holder(witness),
-                        |queries| queries.join().unwrap_or(VoteStatus::Silent),
-                    ),
-                )
-            })
-            .collect()
+        let (_, witnesses) = configured_witnesses(settings);
+        let mut queries = Vec::new();
+        for witness in witnesses {
+            let thread =
+                std::thread::Builder::new().spawn_scoped(scope, move || query_holder(witness));
+            queries.push((witness, thread));
+        }
+
+        let mut statuses = Vec::new();
+        for (witness, thread) in queries {
+            let status = match thread {
+                Ok(thread) => thread.join().unwrap_or(VoteStatus::Silent),
+                Err(_) => query_holder(witness),
+            };
+            statuses.push((witness, status));
+        }
+        statuses
     })
 }
 

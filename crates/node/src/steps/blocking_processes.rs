@@ -14,6 +14,8 @@ use crate::{files, machine, subprocess};
 
 const USES_VOLUME_REASON: &str = "which uses the volume";
 
+const CMDLINE_READ_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Sends a signal to a process, and returns whether it was delivered.
 pub fn send_signal(pid: u32, signal: Signal) -> bool {
     i32::try_from(pid)
@@ -38,7 +40,7 @@ fn kill_matching_processes(
     for (pid, dir) in &victims {
         // Reading the command line of a process that waits for a disk may block too.
         let cmdline = dir.join("cmdline");
-        let cmdline = subprocess::run_in_thread_with_timeout(Duration::from_secs(1), move || {
+        let cmdline = subprocess::run_in_thread_with_timeout(CMDLINE_READ_TIMEOUT, move || {
             fs::read(cmdline).unwrap_or_default()
         })
         .unwrap_or_default();

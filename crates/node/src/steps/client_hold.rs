@@ -11,7 +11,7 @@
 //! clients are admitted.
 
 use std::net::{SocketAddr, TcpStream};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -65,9 +65,8 @@ impl ClientHold {
                 ));
             }
         };
-        Some(Self {
-            renewer: Some((sender, thread::Builder::new().spawn(renew_until_dropped).ok()?)),
-        })
+        let renewer = thread::Builder::new().spawn(renew_until_dropped).ok()?;
+        Some(Self { renewer: Some((sender, renewer)) })
     }
 
     /// Admits the clients, and logs `reason`.
@@ -105,27 +104,14 @@ pub fn wait_for_chunkservers(context: &StepContext) -> String {
 
 fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error::Error>> {
     let timeout = Duration::from_secs(STALL_TIMEOUT_SECONDS);
-    let mut master = TcpStream::connect_timeout(
-        &context.master_address().ok_or("invalid virtual IP")?,
-        timeout,
-    )?;
+    let address = context.master_address().ok_or("invalid virtual IP")?;
+    let mut master = TcpStream::connect_timeout(&address, timeout)?;
     master.set_read_timeout(Some(timeout))?;
-
-    let (probe_failures, failed_probes) = channel();
-    for server in
-        MasterClient::query_chunkservers(&mut master)?.iter().filter(|server| !server.connected)
-    {
-        let address = SocketAddr::from((server.address, server.port));
-        let probe_failures = probe_failures.clone();
-        subprocess::spawn_detached(move || {
-            if TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_err() {
-                let _ = probe_failures.send(address);
-            }
-        });
-    }
+    let failed_probes = probe_disconnected_servers(&MasterClient::query_chunkservers(&mut master)?);
 
     let mut unreachable = Vec::new();
-    let mut best_progress = (0, 0);
+    let mut most_connected = 0;
+    let mut most_copies = 0;
     let mut stalled_for = UptimeStopwatch::start();
     let waited = UptimeStopwatch::start();
     while !context.is_cancelled() {
@@ -137,9 +123,9 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         // Only a new maximum is progress, so that a chunkserver that keeps reconnecting cannot
         // prolong the hold.
         let copies = MasterClient::query_info(&mut master)?.chunk_copies;
-        let progress = (connected.max(best_progress.0), copies.max(best_progress.1));
-        if progress != best_progress {
-            best_progress = progress;
+        if connected > most_connected || copies > most_copies {
+            most_connected = connected.max(most_connected);
+            most_copies = copies.max(most_copies);
             stalled_for = UptimeStopwatch::start();
         }
 
@@ -171,6 +157,22 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         thread::sleep(POLL_INTERVAL);
     }
     Ok("the start was cancelled".to_owned())
+}
+
+/// Tries to connect to each disconnected chunkserver in the background. The returned channel
+/// receives the addresses of those that are unreachable.
+fn probe_disconnected_servers(servers: &[ChunkserverInfo]) -> Receiver<SocketAddr> {
+    let (sender, failed_probes) = channel();
+    for server in servers.iter().filter(|server| !server.connected) {
+        let address = SocketAddr::from((server.address, server.port));
+        let sender = sender.clone();
+        subprocess::spawn_detached(move || {
+            if TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_err() {
+                let _ = sender.send(address);
+            }
+        });
+    }
+    failed_probes
 }
 
 /// Returns whether every chunkserver is connected, except the `unreachable` ones.

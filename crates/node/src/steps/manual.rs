@@ -25,6 +25,8 @@ use crate::{corruption, exit_code_for, log_failure, signals};
 /// How long a command waits for the agent to become idle, and then for the role lock.
 const BUSY_WAIT_SECS: u64 = 60;
 
+const RELOAD_TIMEOUT_SECS: u64 = 120;
+
 /// Runs `command` with the arguments that follow its name. An error message begins with `name`.
 pub fn run_step_command(
     settings: &HaSettings,
@@ -204,7 +206,7 @@ fn reload_master(context: &StepContext) -> Result<(), String> {
     if !master_unit::is_running(context) {
         return Err("mfsmaster does not run here".to_owned());
     }
-    master_unit::run_systemctl(context, 120, &["reload"])
+    master_unit::run_systemctl(context, RELOAD_TIMEOUT_SECS, &["reload"])
         .map_err(|output| format!("systemctl reload failed: {output}"))
 }
 

@@ -25,6 +25,10 @@ const CANCELLED_MESSAGE: &str = "promote: no longer requested";
 const VOLUME_ACCESS_TIMEOUT: Duration = Duration::from_secs(60);
 const ACTIVITY_CHECK_INTERVAL_SECS: u64 = 5;
 
+const REFUSAL_REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(10);
+const RESET_FAILED_TIMEOUT_SECS: u64 = 30;
+
 /// Starts mfsmaster, and waits until it listens and its chunkservers have registered. Clients are
 /// held back all that time.
 ///
@@ -120,7 +124,7 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
     }
 
     let refusal_record = context.settings.agent_directory().join(REFUSED_CHANGES_FILE);
-    subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || {
+    subprocess::run_in_thread_with_timeout(REFUSAL_REMOVAL_TIMEOUT, move || {
         files::remove_if_exists(&refusal_record)
     });
     context.log_promotion("mfsmaster listens");
@@ -167,7 +171,8 @@ fn start_master_unit(context: &StepContext) -> Result<(), String> {
     let reset_failed_state = || {
         read_start_refusal(context).is_none()
             && master_unit::query_active_state_with_retry(context).is_some()
-            && master_unit::run_systemctl(context, 30, &["reset-failed"]).is_ok()
+            && master_unit::run_systemctl(context, RESET_FAILED_TIMEOUT_SECS, &["reset-failed"])
+                .is_ok()
     };
     let started =
         start().or_else(|output| if reset_failed_state() { start() } else { Err(output) });
@@ -252,14 +257,13 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
     let mut journalctl = Command::new("journalctl");
     journalctl.args(["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
 
-    let journal =
-        match subprocess::run_cancellable(Duration::from_secs(10), &mut journalctl, || false) {
-            Ok(output) => output,
-            // journalctl begins an error message about its own arguments with its name.
-            Err(ProgramError::Failed { output }) if !output.starts_with("journalctl") => output,
-            // If `journalctl` failed without output, the error says nothing about mfsmaster.
-            Err(_) => String::new(),
-        };
+    let journal = match subprocess::run_with_typed_error(JOURNALCTL_TIMEOUT, &mut journalctl) {
+        Ok(output) => output,
+        // journalctl begins an error message about its own arguments with its name.
+        Err(ProgramError::Failed { output }) if !output.starts_with("journalctl") => output,
+        // If `journalctl` failed without output, the error says nothing about mfsmaster.
+        Err(_) => String::new(),
+    };
 
     let (reason, can_retry) =
         subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || {

@@ -19,6 +19,12 @@ use crate::{files, space};
 /// How long freeing space on the volume may take.
 const VOLUME_ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
 
+const STOP_AFTER_KILL_TIMEOUT_SECS: u64 = 10;
+const DISK_SLEEP_TIMEOUT_SECS: u64 = 10;
+const PORT_RELEASE_TIMEOUT_SECS: u64 = 10;
+const KILL_COMMAND_TIMEOUT_SECS: u64 = 10;
+const STOP_RECORD_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Stops mfsmaster, whether it runs in its unit or outside, and waits while it saves its metadata.
 /// Kills it if it hangs or cannot save.
 ///
@@ -73,7 +79,7 @@ fn stop_or_kill_unit(context: &StepContext) -> Result<(), String> {
         record_progress();
         master_unit::kill_unit_processes(context).or_else(|error| context.fail_demotion(error))?;
         wait_for_killed_master(context)?;
-        let _ = master_unit::run_systemctl(context, 10, &["stop"]);
+        let _ = master_unit::run_systemctl(context, STOP_AFTER_KILL_TIMEOUT_SECS, &["stop"]);
     }
     context.remove_marker("stopping");
     Ok(())
@@ -149,7 +155,9 @@ pub fn kill_hung_master(context: &StepContext) -> Result<(), String> {
 fn wait_for_killed_master(context: &StepContext) -> Result<(), String> {
     let Some(pid) = master_unit::find_master_pid(context) else { return Ok(()) };
     let machine = context.machine();
-    if poll_until(10, || machine.scheduler_state(pid).is_none_or(|(state, _)| state != 'D')) {
+    if poll_until(DISK_SLEEP_TIMEOUT_SECS, || {
+        machine.scheduler_state(pid).is_none_or(|(state, _)| state != 'D')
+    }) {
         return Ok(());
     }
     context.fail_demotion(
@@ -178,7 +186,9 @@ pub fn stop_master_outside_unit(context: &StepContext) -> Result<(), String> {
     context.remove_marker("stopping");
     if let Err(output) = stopped {
         context.log(&format!("mfsmaster did not stop ({output}): killing it"));
-        if let Err(output) = run_with_timeout(10, master, &["-c", &cfg, "-t", "10", "kill"]) {
+        if let Err(output) =
+            run_with_timeout(KILL_COMMAND_TIMEOUT_SECS, master, &["-c", &cfg, "-t", "10", "kill"])
+        {
             context.log(&format!("mfsmaster kill: {output}"));
         }
     }
@@ -206,7 +216,7 @@ fn kill_foreign_masters(context: &StepContext) -> Result<(), String> {
             .is_some_and(|state| master_unit::is_stopped_state(&state));
     if foreign
         && blocking_processes::kill_masters_on_port(context)
-        && !poll_until(10, || !context.is_master_port_listening())
+        && !poll_until(PORT_RELEASE_TIMEOUT_SECS, || !context.is_master_port_listening())
     {
         return Err(format!(
             "port {} is still in use by a mfsmaster with other metadata",
@@ -242,7 +252,7 @@ pub fn record_saved_metadata_state(context: &StepContext) {
     }
 
     let context = context.clone();
-    subprocess::run_in_thread_with_timeout(Duration::from_secs(60), move || {
+    subprocess::run_in_thread_with_timeout(STOP_RECORD_TIMEOUT, move || {
         let settings = &context.settings;
         let down = std::fs::read(settings.var_dir.join("down")).unwrap_or_default();
         let reported: u64 = String::from_utf8_lossy(&down)

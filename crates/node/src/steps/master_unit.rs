@@ -14,6 +14,12 @@ use crate::subprocess;
 /// Seconds for which a kill that fails is tried again.
 const KILL_TIMEOUT_SECS: u64 = 15;
 
+const PROPERTY_QUERY_TIMEOUT_SECS: u64 = 30;
+const STATE_QUERY_RETRY_SECS: u64 = 10;
+const STATE_QUERY_RETRY_DELAY: Duration = Duration::from_millis(500);
+const UNIT_START_TIMEOUT: Duration = Duration::from_secs(300);
+const KILL_ATTEMPT_TIMEOUT_SECS: u64 = 5;
+
 /// Runs `systemctl ARGS UNIT` for mfsmaster's unit with a timeout. The error holds its output.
 pub fn run_systemctl(
     context: &StepContext,
@@ -30,9 +36,12 @@ pub fn run_systemctl(
 
 /// Returns a property of the unit, or `None` if it is empty or systemd does not answer.
 fn query_property(context: &StepContext, name: &str) -> Option<String> {
-    let output =
-        run_with_timeout(30, "systemctl", &["show", "-p", name, &context.settings.master_unit])
-            .ok()?;
+    let output = run_with_timeout(
+        PROPERTY_QUERY_TIMEOUT_SECS,
+        "systemctl",
+        &["show", "-p", name, &context.settings.master_unit],
+    )
+    .ok()?;
     let value = output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
     (!value.is_empty()).then(|| value.to_owned())
 }
@@ -48,10 +57,10 @@ pub fn query_active_state_with_retry(context: &StepContext) -> Option<String> {
     let stopwatch = UptimeStopwatch::start();
     loop {
         let state = query_active_state(context);
-        if state.is_some() || stopwatch.has_elapsed(10) {
+        if state.is_some() || stopwatch.has_elapsed(STATE_QUERY_RETRY_SECS) {
             return state;
         }
-        thread::sleep(Duration::from_millis(500));
+        thread::sleep(STATE_QUERY_RETRY_DELAY);
     }
 }
 
@@ -87,7 +96,7 @@ fn query_pid_property(context: &StepContext, name: &str) -> Option<u32> {
 pub fn start_unless_cancelled(context: &StepContext) -> Result<(), String> {
     let mut start = Command::new("systemctl");
     start.args(["start", &context.settings.master_unit]);
-    subprocess::run_cancellable(Duration::from_secs(300), &mut start, || context.is_cancelled())
+    subprocess::run_cancellable(UNIT_START_TIMEOUT, &mut start, || context.is_cancelled())
         .map(drop)
         .map_err(|error| error.to_string())
 }
@@ -98,7 +107,11 @@ pub fn kill_unit_processes(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     let pid = context.machine().find_master_pid();
     loop {
-        let Err(output) = run_systemctl(context, 5, &["kill", "-s", "KILL"]) else { return Ok(()) };
+        let Err(output) =
+            run_systemctl(context, KILL_ATTEMPT_TIMEOUT_SECS, &["kill", "-s", "KILL"])
+        else {
+            return Ok(());
+        };
         // Another attempt must not hit an mfsmaster that was started since.
         let is_gone = |pid: u32| {
             blocking_processes::send_signal(pid, Signal::KILL)

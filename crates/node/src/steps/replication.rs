@@ -24,6 +24,11 @@ const PEER_SAVE_EXTENSION_MS: u64 = 10_000;
 const DEMOTE_RETRY_SECS: u64 = 15;
 const ADJUST_TIMEOUT_SECS: u64 = 60;
 
+const SECONDARY_TIMEOUT_SECS: u64 = 10;
+const ADJUST_RETRY_DELAY: Duration = Duration::from_secs(2);
+const MARKER_REMOVAL_TIMEOUT_SECS: u64 = 5;
+const RESET_FAILED_TIMEOUT_SECS: u64 = 10;
+
 /// Makes one attempt to become Primary. Without its peer, DRBD calls its fence-peer handler, which
 /// queries the witnesses.
 pub fn try_promote_drbd(context: &StepContext) -> Result<(), StepError> {
@@ -198,7 +203,7 @@ fn request_vote(
 pub fn demote_drbd(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     while context.is_primary() {
-        let Err(error) = context.run_drbdadm(10, "secondary") else { break };
+        let Err(error) = context.run_drbdadm(SECONDARY_TIMEOUT_SECS, "secondary") else { break };
         if stopwatch.has_elapsed(DEMOTE_RETRY_SECS) {
             return context.fail_demotion(error);
         }
@@ -248,7 +253,7 @@ pub fn adjust_resource_with_retries(context: &StepContext) -> Result<(), String>
     for _ in 0..2 {
         let Err(error) = adjust_resource(context) else { return Ok(()) };
         context.log(&error);
-        std::thread::sleep(Duration::from_secs(2));
+        std::thread::sleep(ADJUST_RETRY_DELAY);
     }
     adjust_resource(context)
 }
@@ -257,7 +262,9 @@ pub fn adjust_resource_with_retries(context: &StepContext) -> Result<(), String>
 /// Refuses a rolled-back disk.
 pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
     // Just after a repair, the marker is still being removed in the background.
-    poll_until(5, || context.state_files().rolled_back_offset().is_none());
+    poll_until(MARKER_REMOVAL_TIMEOUT_SECS, || {
+        context.state_files().rolled_back_offset().is_none()
+    });
     context.state_files().require_disk_not_rolled_back()?;
 
     record_outdated_disk(&context.settings);
@@ -267,7 +274,7 @@ pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
     // If a unit stayed failed, the resource would be brought up again after an operator has taken
     // it down.
     let _ = run_with_timeout(
-        10,
+        RESET_FAILED_TIMEOUT_SECS,
         "systemctl",
         &["reset-failed", &format!("drbd@{}.service", context.settings.resource), "drbd.service"],
     );

@@ -31,6 +31,9 @@ const MAX_CHANGES_TO_REPLAY: u64 = 3_000_000;
 const REPLAY_CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const MASTER_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
+const WATCHER_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const SAVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The saved metadata from which the next start can replay the changes, as found while mfsmaster
 /// was still serving.
 struct ReplayBase {
@@ -51,7 +54,7 @@ impl Drop for SaveSkipper {
     /// the next step.
     fn drop(&mut self) {
         self.keep_alive = None;
-        let _ = self.finished.recv_timeout(Duration::from_secs(1));
+        let _ = self.finished.recv_timeout(WATCHER_EXIT_TIMEOUT);
     }
 }
 
@@ -75,6 +78,7 @@ pub fn start_save_skipper(context: &StepContext) -> Option<SaveSkipper> {
     let replay_base = subprocess::run_in_thread_with_timeout(REPLAY_CHECK_TIMEOUT, move || {
         find_replay_base(&check_context)
     })??;
+
     let keep_alive = Arc::new(());
     let (finished_sender, finished) = channel();
     let weak_keep_alive = Arc::downgrade(&keep_alive);
@@ -103,41 +107,63 @@ fn find_replay_base(context: &StepContext) -> Option<ReplayBase> {
     }
 
     let pid = master_unit::find_master_pid(context)?;
-    let version_output = release::query_version_output(
-        &settings.proc.join(pid.to_string()).join("exe").to_string_lossy(),
-    );
-    parse_package_version(&release::parse_release(&version_output)?)
-        .filter(|release| *release >= FIRST_FLUSHING_RELEASE)?;
+    let executable = settings.proc.join(pid.to_string()).join("exe");
+    let version_output = release::query_version_output(&executable.to_string_lossy());
+    let running_release = parse_package_version(&release::parse_release(&version_output)?)?;
+    if running_release < FIRST_FLUSHING_RELEASE {
+        return None;
+    }
 
     let mut stream =
         TcpStream::connect_timeout(&context.master_address()?, MASTER_QUERY_TIMEOUT).ok()?;
     stream.set_read_timeout(Some(MASTER_QUERY_TIMEOUT)).ok()?;
-    let info =
-        MasterClient::query_info(&mut stream).ok().filter(|info| info.metadata_version > 0)?;
-    let best = base::find_newest_base(data, None).0.filter(|best| {
-        info.metadata_version.saturating_sub(best.version) <= MAX_CHANGES_TO_REPLAY
-    })?;
+    let info = MasterClient::query_info(&mut stream).ok()?;
+    if info.metadata_version == 0 {
+        return None;
+    }
+
+    let best = base::find_newest_base(data, None).0?;
+    if info.metadata_version.saturating_sub(best.version) > MAX_CHANGES_TO_REPLAY {
+        return None;
+    }
+
     let stopwatch = UptimeStopwatch::start();
-    let changes = changes::read_change_sequence(data, best.version)
-        .ok()
-        .filter(|changes| changes.next_id >= info.metadata_version)?;
+    let changes = changes::read_change_sequence(data, best.version).ok()?;
+    if changes.next_id < info.metadata_version {
+        return None;
+    }
 
-    // The stop and the next start each scan the changes as this function just did, and mfsmaster
-    // replays a million per second.
-    let replay_ms = 2 * stopwatch.elapsed_ms() + (changes.next_id - best.version) / 1000 + 500;
+    let replay_ms = estimate_replay_ms(stopwatch.elapsed_ms(), changes.next_id - best.version);
+    let save_ms = estimate_save_ms(u64::from(info.last_save_duration_ms), mib);
+    if save_ms <= replay_ms {
+        return None;
+    }
 
-    // If mfsmaster has not saved since its start, 64 MiB per second are assumed.
-    let save_ms = Some(u64::from(info.last_save_duration_ms))
-        .filter(|duration| *duration > 0)
-        .unwrap_or(mib * 1000 / 64);
     let needs_correction = |number: &u32| {
         corrections::may_need_corrections(
             &data.join(format!("changelog.{number}.mfs")),
             &version_output,
         )
     };
-    (save_ms > replay_ms && !changes.changelog_numbers.iter().any(needs_correction))
-        .then_some(ReplayBase { master_pid: pid, file_name: best.name, version: best.version })
+    if changes.changelog_numbers.iter().any(needs_correction) {
+        return None;
+    }
+    Some(ReplayBase { master_pid: pid, file_name: best.name, version: best.version })
+}
+
+/// Estimates the time that skipping the save costs. The stop and the next start each scan the
+/// changes for `scan_ms`, and then mfsmaster replays them.
+fn estimate_replay_ms(scan_ms: u64, change_count: u64) -> u64 {
+    const REPLAYED_CHANGES_PER_MS: u64 = 1000;
+    const MARGIN_MS: u64 = 500;
+    2 * scan_ms + change_count / REPLAYED_CHANGES_PER_MS + MARGIN_MS
+}
+
+/// Estimates the duration of a save. `last_save_ms` is 0 if mfsmaster has not saved since its
+/// start.
+fn estimate_save_ms(last_save_ms: u64, metadata_mib: u64) -> u64 {
+    const ASSUMED_MIB_PER_SECOND: u64 = 64;
+    if last_save_ms > 0 { last_save_ms } else { metadata_mib * 1000 / ASSUMED_MIB_PER_SECOND }
 }
 
 /// Waits for mfsmaster to begin its save, and kills it if the changelogs on the volume lead to
@@ -153,7 +179,7 @@ fn kill_master_when_save_begins(
     let version = loop {
         match read_header_version(&partial_file) {
             Ok(version) => break version,
-            Err(_) if is_enabled() => thread::sleep(Duration::from_millis(10)),
+            Err(_) if is_enabled() => thread::sleep(SAVE_POLL_INTERVAL),
             Err(_) => return,
         }
     };
@@ -165,10 +191,10 @@ fn kill_master_when_save_begins(
     }
 
     // A complete save has been renamed, so the partial file shows that the kill came in time.
-    if is_enabled()
+    let killed_in_time = is_enabled()
         && blocking_processes::send_signal(replay_base.master_pid, Signal::KILL)
-        && partial_file.exists()
-    {
+        && partial_file.exists();
+    if killed_in_time {
         if let Err(error) = changes::undo_rotation(&context.settings.data_path) {
             context.log(&format!("metadata: the changelogs stay rotated: {error}"));
         }

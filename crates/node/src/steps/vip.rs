@@ -16,6 +16,11 @@ use crate::{connections, files, subprocess};
 /// settings name another virtual IP, connections to the old one remain until this node is demoted.
 const ADDRESSES_FILE: &str = "addresses";
 
+const IP_COMMAND_TIMEOUT_SECS: u64 = 5;
+const OWN_ADDRESS_TIMEOUT_SECS: u64 = 5;
+const CONNECTIONS_READ_TIMEOUT: Duration = Duration::from_secs(1);
+const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Returns the address of `ADDRESS/PREFIX`.
 fn strip_prefix_length(address: &str) -> &str {
     address.split('/').next().unwrap_or(address)
@@ -62,11 +67,12 @@ fn find_address_assignments(context: &StepContext, addresses: &[&str]) -> Vec<Lo
     let is_incomplete =
         addresses.iter().any(|address| !is_listed(address) && context.has_address(address));
     if is_incomplete {
-        assignments = run_with_timeout(5, "ip", &["-o", "-4", "addr", "show"])
-            .unwrap_or_default()
-            .lines()
-            .filter_map(parse_ip_addr_line)
-            .collect();
+        assignments =
+            run_with_timeout(IP_COMMAND_TIMEOUT_SECS, "ip", &["-o", "-4", "addr", "show"])
+                .unwrap_or_default()
+                .lines()
+                .filter_map(parse_ip_addr_line)
+                .collect();
     }
     assignments.retain(|assignment| addresses.contains(&assignment.address.as_str()));
     assignments
@@ -123,7 +129,9 @@ fn add_vips_with_retry(context: &StepContext) -> Result<(), String> {
     }
     let is_cancelled =
         || !context.manual && context.state_files().requested_role() != RequestedRole::Master;
-    poll_until(5, || is_cancelled() || context.has_address(&context.settings.address));
+    poll_until(OWN_ADDRESS_TIMEOUT_SECS, || {
+        is_cancelled() || context.has_address(&context.settings.address)
+    });
     // This is no failure, because the core checks the requested role before the next step.
     if is_cancelled() { Ok(()) } else { add_vips(context) }
 }
@@ -149,7 +157,12 @@ fn add_vips(context: &StepContext) -> Result<(), String> {
     let interface = find_vip_interface(context)
         .ok_or_else(|| error_for(&format!("an interface: none has {}", settings.address)))?;
     let try_add = |address: &str| {
-        run_with_timeout(5, "ip", &["addr", "add", address, "dev", &interface]).is_ok()
+        run_with_timeout(
+            IP_COMMAND_TIMEOUT_SECS,
+            "ip",
+            &["addr", "add", address, "dev", &interface],
+        )
+        .is_ok()
     };
 
     // `ip` refuses an address that is already there.
@@ -190,7 +203,7 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
 
         let settings = Arc::clone(&context.settings);
         let mut old_connections =
-            subprocess::run_in_thread_with_timeout(Duration::from_secs(1), move || {
+            subprocess::run_in_thread_with_timeout(CONNECTIONS_READ_TIMEOUT, move || {
                 connections::read_recorded_connections(&settings)
             })
             .unwrap_or_default();
@@ -205,7 +218,7 @@ pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers
             if peers == MasterPeers::Clients { Vec::new() } else { configured_vips(&context) };
         for round in 0..repetitions {
             if round > 0 {
-                thread::sleep(Duration::from_secs(1));
+                thread::sleep(ANNOUNCEMENT_INTERVAL);
             }
             for address in &announced {
                 neighbours::announce_address(
@@ -300,7 +313,11 @@ fn remove_former_vips(context: &StepContext) {
 /// removal of another one may have caused.
 fn remove_address(context: &StepContext, assignment: &LocalAddress) -> Result<(), String> {
     let address = format!("{}/{}", assignment.address, assignment.prefix);
-    match run_with_timeout(5, "ip", &["addr", "del", &address, "dev", &assignment.interface]) {
+    match run_with_timeout(
+        IP_COMMAND_TIMEOUT_SECS,
+        "ip",
+        &["addr", "del", &address, "dev", &assignment.interface],
+    ) {
         Err(output) if context.has_address(&assignment.address) => Err(output),
         _ => Ok(()),
     }

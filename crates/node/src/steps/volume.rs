@@ -25,6 +25,11 @@ const UNMOUNT_RETRY_SECS: u64 = 20;
 /// How long a flush may make no progress.
 const FLUSH_STALL_SECS: u64 = 5;
 
+const CORRUPTION_RECORDS_TIMEOUT: Duration = Duration::from_secs(5);
+const WRITE_PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const VOLUME_UMOUNT_TIMEOUT_SECS: u64 = 10;
+const OTHER_UMOUNT_TIMEOUT_SECS: u64 = 5;
+
 /// Why the volume was not mounted, with the output of `mount`.
 #[derive(Debug, thiserror::Error)]
 pub enum MountError {
@@ -120,7 +125,7 @@ fn record_corruption_on_volume(context: &StepContext) -> Result<(), String> {
         && run_mount(context).is_ok()
     {
         let settings = Arc::clone(&context.settings);
-        subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || {
+        subprocess::run_in_thread_with_timeout(CORRUPTION_RECORDS_TIMEOUT, move || {
             corruption::exchange_records(&settings)
         });
     }
@@ -134,7 +139,7 @@ pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     while context.is_mounted() {
         readers::interrupt_all_readers();
-        let unmounted = run_umount(10, Path::new(mount_point));
+        let unmounted = run_umount(VOLUME_UMOUNT_TIMEOUT_SECS, Path::new(mount_point));
         if !context.is_mounted() {
             break;
         }
@@ -179,10 +184,10 @@ pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
             context.settings.device,
             path.display()
         ));
-        let unmounted = run_umount(5, &path).or_else(|_| {
+        let unmounted = run_umount(OTHER_UMOUNT_TIMEOUT_SECS, &path).or_else(|_| {
             blocking_processes::kill_mount_users(context, &path);
             sleep_before_retry();
-            run_umount(5, &path)
+            run_umount(OTHER_UMOUNT_TIMEOUT_SECS, &path)
         });
         if let Err(output) = unmounted {
             context.log_demotion(&format!("umount {}: {output}", path.display()));
@@ -244,7 +249,7 @@ fn flush_saved_metadata(context: &StepContext) {
 
     let mut last = None;
     let mut idle_timer = UptimeStopwatch::start();
-    while done.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+    while done.recv_timeout(WRITE_PROGRESS_POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let counters = read_write_counters(context);
         if counters != last {
             last = counters;
