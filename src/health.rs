@@ -1128,10 +1128,9 @@ mod tests {
                 "`mfsctl provision --only witnesses`",
                 "fix the reported cause",
                 |r| {
-                    let reason =
-                        "1 of 3 witnesses answer, no majority: without its peer it could not \
-                         continue"
-                            .to_owned();
+                    let reason = "1 of 3 witnesses answer, no majority: without its peer it could \
+                                  not continue"
+                        .to_owned();
                     r.agent_mut("node2").obstacles = vec![PromotionObstacle::new("votes", reason)];
                 },
             ),

@@ -350,7 +350,8 @@ fn survey_goal_change(
     Ok(GoalSurvey { request, master_report, sums, current_classes })
 }
 
-/// Returns the number of replicas that `class` requires. Warns if there is only one, or if not all can be placed. With `will_wait`, replicas that cannot be placed are a refusal.
+/// Returns the number of replicas that `class` requires. Warns if there is only one, or if not all
+/// can be placed. With `will_wait`, replicas that cannot be placed are a refusal.
 fn check_replica_placement(
     class: &StorageClass,
     master_report: &MasterReport,

@@ -46,31 +46,31 @@ pub fn check_resync_source(
     let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
     let replaced = &replaced.name;
     let survivor = &survivor.name;
-    let loss =
-        match forced_failover::assess_forced_failover(
-            survivor,
-            replaced,
-            drbd,
-            has_older_data,
-            &votes,
-        ) {
-            Ok(assessment)
-                if assessment.older_data || assessment.force_level == ForceLevel::Seize =>
-            {
-                return Err(Error::refused(format!(
+    let loss = match forced_failover::assess_forced_failover(
+        survivor,
+        replaced,
+        drbd,
+        has_older_data,
+        &votes,
+    ) {
+        Ok(assessment) if assessment.older_data || assessment.force_level == ForceLevel::Seize => {
+            return Err(Error::refused(format!(
                 "{replaced} may have had newer metadata than {survivor}, and would now receive the \
                  metadata of {survivor}"
             ))
             .hint(format!("may be lost: {}", assessment.loss))
-            .hint(format!("bring back the previous machine or disk of {replaced}: it has the \
-                           newest metadata"))
-            .hint("if it is lost, `mfsctl restore-meta --list` shows the available copies: restore \
-                   one first (`mfsctl docs lost disk`)"));
-            }
-            Ok(assessment) if assessment.force_level == ForceLevel::Claim => return Ok(None),
-            Ok(assessment) => assessment.loss,
-            Err((reason, _)) => format!("not known, because {reason}"),
-        };
+            .hint(format!(
+                "bring back the previous machine or disk of {replaced}: it has the newest metadata"
+            ))
+            .hint(
+                "if it is lost, `mfsctl restore-meta --list` shows the available copies: restore \
+                 one first (`mfsctl docs lost disk`)",
+            ));
+        }
+        Ok(assessment) if assessment.force_level == ForceLevel::Claim => return Ok(None),
+        Ok(assessment) => assessment.loss,
+        Err((reason, _)) => format!("not known, because {reason}"),
+    };
 
     let warning = format!(
         "{replaced} receives the metadata of {survivor}, which becomes authoritative, and mfsctl \

@@ -43,11 +43,10 @@ impl RemoteError {
                      the right key: `ssh-add FILE`{other}"
                 )
             }
-            Self::HostKeyUnknown { .. } => {
-                "compare the fingerprint with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` \
-                 on the machine's console, then run again with --accept-new-host-keys"
-                    .to_owned()
-            }
+            Self::HostKeyUnknown { .. } => "compare the fingerprint with `ssh-keygen -lf \
+                                            /etc/ssh/ssh_host_ed25519_key.pub` on the machine's \
+                                            console, then run again with --accept-new-host-keys"
+                .to_owned(),
             Self::HostKeyChanged { address, known_hosts, .. } => format!(
                 "another machine may be answering; only if the machine was really reinstalled: \
                  `ssh-keygen -f {} -R {}`, then run again with --accept-new-host-keys",
@@ -105,11 +104,9 @@ impl RemoteError {
                      it on the console: `passwd USER`"
                 )
             }
-            Self::Shell { .. } => {
-                "check the user's shell in /etc/passwd on the node, and its startup files; `ssh \
-                 HOST true` reproduces the problem"
-                    .to_owned()
-            }
+            Self::Shell { .. } => "check the user's shell in /etc/passwd on the node, and its \
+                                   startup files; `ssh HOST true` reproduces the problem"
+                .to_owned(),
             Self::Settings { .. } | Self::ForwardingForbidden { .. } => return None,
         };
         Some(hint)

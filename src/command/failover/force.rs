@@ -237,13 +237,13 @@ fn check_peer_is_not_primary(
 
     let message = format!("{} can be reached and is Primary: it is not dead", peer.name);
     Err(Error::new(ErrorKind::Refused, message)
-    .nothing_changed()
-    .hint("`mfsctl switchover` does a planned switchover")
-    .hint(format!(
-        "if its mfsmaster hangs: on {}, run `mfs-ha demote`, then `mfs-ha decline`; or power it \
-         off; then run this again",
-        peer.name
-    )))
+        .nothing_changed()
+        .hint("`mfsctl switchover` does a planned switchover")
+        .hint(format!(
+            "if its mfsmaster hangs: on {}, run `mfs-ha demote`, then `mfs-ha decline`; or power \
+             it off; then run this again",
+            peer.name
+        )))
 }
 
 /// Builds the single-stage plan, with its undo actions, that promotes `node` without its peer.
@@ -329,12 +329,12 @@ fn confirm_forced_failover(
     if assessment.older_data && !args.use_outdated_data {
         let message = format!("{}'s data is not up to date", node.name);
         return Err(Error::new(ErrorKind::Refused, message)
-        .nothing_changed()
-        .hint(format!("what would be lost: {}", assessment.loss))
-        .hint(
-            "to accept this loss, add --use-outdated-data; if you can bring the other node back, \
-             nothing is lost",
-        ));
+            .nothing_changed()
+            .hint(format!("what would be lost: {}", assessment.loss))
+            .hint(
+                "to accept this loss, add --use-outdated-data; if you can bring the other node \
+                 back, nothing is lost",
+            ));
     }
 
     let witnesses_can_fence_peer = assessment.force_level == ForceLevel::Claim;

@@ -90,4 +90,3 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
              NODE:DISK",
         ))
 }
-

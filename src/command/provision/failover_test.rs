@@ -77,11 +77,9 @@ impl<'a> FailoverTest<'a> {
             Some(reason) => {
                 format!("the failover test is skipped, because {reason}; {DRILL_ADVICE}")
             }
-            None => {
-                "the run ends with a failover test, which switches over to the standby and back; \
-                 --no-failover-test skips it"
-                    .to_owned()
-            }
+            None => "the run ends with a failover test, which switches over to the standby and \
+                     back; --no-failover-test skips it"
+                .to_owned(),
         }
     }
 

@@ -80,4 +80,3 @@ pub fn block_device_probe_inspecting(
     }
     ShellProbe { name: NAME.to_owned(), script: script + ":\n" }
 }
-

@@ -137,11 +137,9 @@ pub(super) fn check_no_chunk_missing(_: &CheckContext, now: &CheckContext) -> Ch
     let disconnected: Vec<&str> =
         now.report.disconnected_chunkservers().map(|n| n.name.as_str()).collect();
     let fix = match disconnected.as_slice() {
-        [] => {
-            "`mfsctl file check` lists the files; an older copy of the metadata may still fit the \
-             chunks (`mfsctl docs backup`)"
-                .to_owned()
-        }
+        [] => "`mfsctl file check` lists the files; an older copy of the metadata may still fit \
+               the chunks (`mfsctl docs backup`)"
+            .to_owned(),
         disconnected => {
             format!(
                 "bring {} back: until then, do not repair or delete files, or restore other \

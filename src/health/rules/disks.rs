@@ -137,11 +137,9 @@ fn check_unused_disks(node: &NodeView, disks: &[ChunkserverDisk], findings: &mut
         // (`capability::RELOAD_KEEPS_CHUNKS`).
         let damaged_disk = disks.iter().find(|d| d.damaged && d.chunks > 0);
         let fix = match (is_configured, damaged_disk) {
-            (true, None) => {
-                "run `systemctl reload moosefs-chunkserver` on the node; if the problem persists, \
-                 see the chunkserver's log"
-                    .to_owned()
-            }
+            (true, None) => "run `systemctl reload moosefs-chunkserver` on the node; if the \
+                             problem persists, see the chunkserver's log"
+                .to_owned(),
             (true, Some(other)) => {
                 format!(
                     "repair {} first, and restart the chunkserver: a reload may delete the chunks \

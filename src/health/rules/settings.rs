@@ -307,7 +307,8 @@ fn check_vip_in_hosts_file(report: &ClusterReport, view: &NodeView, findings: &m
     }
 }
 
-/// Reports configuration files whose `MASTER_HOST` is neither the virtual IP, its name, nor the value in the inventory.
+/// Reports configuration files whose `MASTER_HOST` is neither the virtual IP, its name, nor the
+/// value in the inventory.
 fn check_master_host_settings(
     report: &ClusterReport,
     view: &NodeView,

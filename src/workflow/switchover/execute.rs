@@ -55,9 +55,9 @@ impl SwitchoverOutcome {
                 let message =
                     format!("{} has taken over, but there are problems{reason}", direction.to.name);
                 Err(Error::new(ErrorKind::Incomplete, message).hint(
-                "this is not undone automatically: fix what is shown above; `mfsctl status` shows \
-                 the current state",
-            ))
+                    "this is not undone automatically: fix what is shown above; `mfsctl status` \
+                     shows the current state",
+                ))
             }
             SwitchoverStatus::Unknown => {
                 let message = format!("the result is not known: {reason}");

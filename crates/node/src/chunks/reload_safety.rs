@@ -37,11 +37,9 @@ pub fn check_reload_is_safe(configured: &DaemonEndpoint) -> ChunksResult<()> {
         },
         // Only a successful listing of sockets without the chunkserver proves that it does not run.
         Err(_) if matches!(listener, Ok(None)) => return Ok(()),
-        Err(_) => {
-            "The chunkserver does not report the state of its disks, and this version deletes \
-             chunks at a reload when one is out of use."
-                .to_owned()
-        }
+        Err(_) => "The chunkserver does not report the state of its disks, and this version \
+                   deletes chunks at a reload when one is out of use."
+            .to_owned(),
     };
     Err(format!("{reason}\nFirst run `systemctl restart moosefs-chunkserver` there."))
 }

@@ -81,7 +81,8 @@ fn multipath_blacklist_actions(view: &StepView) -> Result<Vec<HostAction>, StepR
         .with_marker(ha_layout::MULTIPATH_RELOAD_MARKER);
     let mut actions: Vec<HostAction> = file::ensure_file(view, file)?.into_iter().collect();
 
-    let is_changed = actions.iter().any(|action| action.sets_marker(ha_layout::MULTIPATH_RELOAD_MARKER));
+    let is_changed =
+        actions.iter().any(|action| action.sets_marker(ha_layout::MULTIPATH_RELOAD_MARKER));
     if is_changed || view.pending_markers.contains(ha_layout::MULTIPATH_RELOAD_MARKER) {
         let reload = HostAction::run(
             "make multipathd close DRBD's devices",
