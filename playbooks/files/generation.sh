@@ -1,1 +1,1 @@
-# Generation of these scripts: 62
+# Generation of these scripts: 63
