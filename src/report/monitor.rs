@@ -394,7 +394,7 @@ mod tests {
             let mut last = None;
             for now in (0..hours * 3600).map(Duration::from_secs) {
                 if last.is_none_or(|last| now - last >= progress_line_interval(now)) {
-                    count = count + 1;
+                    count += 1;
                     last = Some(now);
                 }
             }

@@ -324,7 +324,7 @@ pub fn explain_health_problem(
         HealthProblem::ReplicaNotPromotable
             if drbd_state.connection == DrbdConnectionState::StandAlone =>
         {
-            format!("replication is {}", drbd_state.connection)
+            "replication is StandAlone".to_owned()
         }
         HealthProblem::DiskMissing | HealthProblem::ReplicaNotPromotable => {
             format!("the disk is {}", drbd_state.disk)

@@ -12,7 +12,7 @@ use crate::step::config::fstab::{self, FstabEntry};
 /// Mount options of chunk disks. With `nofail`, a missing disk does not stop the boot.
 const CHUNK_MOUNT_OPTIONS: &str = "noatime,nodev,nosuid,noexec,nofail";
 
-/// Returns the fstab entries for this node's chunk disks, as [`prepare_chunk_disks`] plans them.
+/// Returns the fstab entries for this node's chunk disks, as `prepare_chunk_disks` plans them.
 pub fn chunk_fstab_entries(view: &StepView) -> Vec<FstabEntry> {
     view.node.disks.iter().filter_map(|chunk| chunk_fstab_entry(view, chunk)).collect()
 }
