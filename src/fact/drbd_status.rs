@@ -140,14 +140,17 @@ impl DrbdResource {
     /// Returns whether the peers are connected and both disks are UpToDate, which is the only
     /// healthy state. An online verification may be running.
     pub fn is_in_sync(&self) -> bool {
-        matches!(
-            self.connection,
-            DrbdConnectionState::Connected
-                | DrbdConnectionState::VerifyS
-                | DrbdConnectionState::VerifyT
-        ) && self.disk == DrbdDataState::UpToDate
+        is_replicating(&self.connection)
+            && self.disk == DrbdDataState::UpToDate
             && self.peer_disk == DrbdDataState::UpToDate
     }
+}
+
+/// Returns whether the peers are connected without a resync. A verification changes no data, and a
+/// standby runs one after each crash.
+pub fn is_replicating(connection: &DrbdConnectionState) -> bool {
+    use DrbdConnectionState::{Connected, VerifyS, VerifyT};
+    matches!(connection, Connected | VerifyS | VerifyT)
 }
 
 /// Parses the DRBD status of one node.

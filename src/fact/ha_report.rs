@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use agent_status::{MessageCodes, TrialOutcome, UnhealthyReason, VolumeProblem, VoteHolder};
 use serde::{Deserialize, Serialize};
 
+use super::drbd_status::{DrbdConnectionState, is_replicating};
 use super::{FactError, parse_enum_variant};
 
 const NAME: &str = "mfs-ha report";
@@ -324,6 +325,11 @@ impl WitnessVoteState {
 }
 
 impl HaReport {
+    /// Returns whether DRBD is connected without a resync.
+    pub fn is_replicating(&self) -> bool {
+        is_replicating(&DrbdConnectionState::from_drbd_name(&self.connection))
+    }
+
     /// Classifies the message in `why`. Without a message, returns [`UnhealthyReason::Other`].
     pub fn unhealthy_reason(&self) -> UnhealthyReason {
         self.codes.classify(&self.unhealthy_reason)

@@ -3,9 +3,7 @@
 
 use serde::Serialize;
 
-use crate::fact::drbd_status::{
-    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole,
-};
+use crate::fact::drbd_status::{DrbdDataState, DrbdResource, DrbdResourceRole, is_replicating};
 use crate::fact::ha_report::WitnessVoteState;
 use crate::step::ha_agent::switchover::ForceLevel;
 
@@ -104,7 +102,7 @@ pub fn assess_forced_failover(
 
     // While connected, both nodes hold the same data and DRBD allows only one Primary, so no votes
     // are needed.
-    let connected_in_sync = drbd.connection == DrbdConnectionState::Connected
+    let connected_in_sync = is_replicating(&drbd.connection)
         && drbd.disk == DrbdDataState::UpToDate
         && !peer_continued_alone
         && !may_be_behind_diskless_peer(drbd, votes);
@@ -270,6 +268,7 @@ mod tests {
             // A standby that is connected needs no votes.
             (TOGETHER, false, "- -", ForceLevel::Claim, "nothing"),
             (TOGETHER, false, "node1 node1", ForceLevel::Claim, "nothing"),
+            (&TOGETHER.replace("Connected", "VerifyS"), false, "", ForceLevel::Claim, "nothing"),
             (TOGETHER, false, "", ForceLevel::Claim, "nothing"),
             // Data next to a diskless peer may be old, unless the peer lost its disk while both
             // were in sync.

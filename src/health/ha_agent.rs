@@ -209,8 +209,8 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
 
     let primary = report.role == "Primary";
     if let Some(space) = report.space.as_ref().filter(|s| primary && s.state != SpaceState::Ok) {
-        let in_sync = [&report.connection, &report.disk, &report.peer_disk].map(String::as_str)
-            == ["Connected", "UpToDate", "UpToDate"];
+        let in_sync =
+            report.is_replicating() && report.disk == "UpToDate" && report.peer_disk == "UpToDate";
         volume_space::add_volume_space_finding(findings, &report.node, space, in_sync);
     }
     if !primary && report.mounted {
@@ -414,7 +414,7 @@ fn check_held_votes(
         let message =
             format!("the node believes that it has quorum, but the witnesses vote for {others}");
         findings.add(&ha_agent::VOTES_TAKEN, &report.node, message, "the same holder everywhere");
-    } else if report.holds_votes && report.connection == "Connected" {
+    } else if report.holds_votes && report.is_replicating() {
         findings.add(
             &ha_agent::VOTES_KEPT,
             &report.node,
@@ -462,7 +462,7 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
     }
 
     if let [a, b] = reports
-        && reports.iter().all(|r| r.connection == "Connected" && !r.busy)
+        && reports.iter().all(|r| r.is_replicating() && !r.busy)
     {
         for (here, there) in
             [(a, b), (b, a)].into_iter().filter(|(here, there)| here.peer_role != there.role)

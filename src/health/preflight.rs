@@ -473,10 +473,17 @@ mod tests {
         }
     }
 
+    const VERIFYING: &str = "cs:VerifyT ro:Primary/Secondary ds:UpToDate/UpToDate C r-----";
+
     #[test]
     fn each_preflight_check_fails_for_its_own_reason() {
         let cases: &[FailureCase] = &[
             (&[], "", |_| {}),
+            (&[], "", |s| s.report.set_drbd_state("node1", VERIFYING)),
+            (&["replication-in-sync"], "VerifyT", |s| {
+                s.report.set_drbd_state("node1", VERIFYING);
+                s.report.node_mut("node1").drbd.as_mut().unwrap().out_of_sync_kib = 4;
+            }),
             (&["replication-in-sync"], "SyncSource", |s| {
                 s.report.set_drbd_state(
                     "node1",
@@ -856,6 +863,7 @@ mod tests {
             (&["chunks-not-worse"], "5 missing", |s| {
                 s.report.master_report_mut().chunks.all.missing = 5
             }),
+            (&[], "", |s| s.report.set_drbd_state("node2", VERIFYING)),
             (&["replication-in-sync-again"], "WFConnection", |s| {
                 s.report.set_drbd_state(
                     "node2",

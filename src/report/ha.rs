@@ -43,7 +43,7 @@ const ROWS: &[HaStatusRow] = &[
         Some(seconds) => text_cell(format!("{} for {seconds} s", r.connection), CellTone::Bad),
         None => text_cell(
             &r.connection,
-            if r.connection == "Connected" { CellTone::Good } else { CellTone::Bad },
+            if r.is_replicating() { CellTone::Good } else { CellTone::Bad },
         ),
     }),
     ("disk / peer disk", |_, r| {

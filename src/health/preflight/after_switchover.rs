@@ -2,7 +2,6 @@
 //! are called through [`super::run_post_change_checks`].
 
 use super::{CheckContext, CheckResult, NodeView};
-use crate::fact::drbd_status::DrbdConnectionState;
 use crate::inventory::model::NodeRole;
 
 const SEE_STATUS_AND_LOGS: &str = "see `mfsctl status`, and `mfsctl logs masters --unit ha`";
@@ -192,9 +191,8 @@ pub(super) fn check_replication_in_sync_again(_: &CheckContext, now: &CheckConte
     let Some(drbd) = now.node_view(now.to).and_then(|v| v.drbd.as_ref()) else {
         return CheckResult::unknown("replication", expected, SEE_STATUS_AND_LOGS);
     };
-    let passed = drbd.connection == DrbdConnectionState::Connected && drbd.is_in_sync();
     CheckResult::new(
-        passed,
+        drbd.is_in_sync(),
         format!("{} {}/{}", drbd.connection, drbd.disk, drbd.peer_disk),
         expected,
         "see `mfsctl docs drbd states`",

@@ -111,15 +111,15 @@ pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
 }
 
 /// Checks that both masters report DRBD as connected and up to date, without a resync or suspended
-/// I/O.
+/// I/O. A verification may be running, unless it has found a difference.
 pub(super) fn check_replication_in_sync(context: &CheckContext) -> CheckResult {
     let expected = "Connected, UpToDate on both, no resync";
     let describe = |node: &Node| {
         let drbd = context.node_view(node)?.drbd.as_ref()?;
-        let in_sync = drbd.connection == DrbdConnectionState::Connected
-            && drbd.is_in_sync()
-            && drbd.sync.is_none()
-            && !drbd.suspended;
+        let is_finding_differences =
+            drbd.connection != DrbdConnectionState::Connected && drbd.out_of_sync_kib > 0;
+        let in_sync = drbd.is_in_sync() && !is_finding_differences && !drbd.suspended;
+
         let sync = drbd
             .sync
             .as_ref()

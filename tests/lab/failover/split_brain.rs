@@ -196,6 +196,18 @@ pub const COMMAND_SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["ha", "resume", "--yes"], 180).assert_exit(0);
         assert_eq!(are_paused(), [false, false]);
     }),
+    ("a_running_verification_does_not_prevent_a_switchover", |w| {
+        // At this rate, it outlasts both switchovers.
+        w.sh("m2", "drbdadm disk-options --resync-rate=250K mfs && drbdadm verify mfs");
+
+        for new_active in ["m2", "m1"] {
+            w.mfsctl(&["switchover", "--yes"], 300).assert_exit(0);
+            w.sh(new_active, "drbd | grep 'cs:Verify. ro:Primary'");
+        }
+
+        w.sh("m2", "drbdadm adjust mfs");
+        w.wait_until("m2", "grep -q cs:Connected /proc/drbd && grep -q oos:0 /proc/drbd", 300);
+    }),
     ("a_cut_cable_is_no_split_brain", cut_replication_link),
     ("both_masters_serve_independently", write_on_both_sides),
     ("split_brain_is_resolved", |w| {
