@@ -22,6 +22,12 @@ use crate::subprocess::run_with_timeout;
 use crate::{files, system_path};
 
 const SECTOR_BYTES: u64 = 512;
+/// Each slice includes the first block of the next one, so that its length is not a round number.
+///
+/// If one of DRBD's batches of requests ends exactly at the stop sector, it requests another block
+/// while it is already finishing. On a standby, DRBD 8.4 may then wait for that block for as long
+/// as clients keep writing.
+const SLICE_OVERLAP_BYTES: u64 = 4096;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const SLICE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The lock that is held during each slice. After mfsctl has taken the operator lock, it waits for
@@ -144,7 +150,7 @@ impl VolumeVerifier<'_> {
     fn run_and_wait(&self, start: u64, stop: u64) -> Result<(), VerifyError> {
         let range = [
             format!("--start={}s", start / SECTOR_BYTES),
-            format!("--stop={}s", stop / SECTOR_BYTES),
+            format!("--stop={}s", (stop + SLICE_OVERLAP_BYTES) / SECTOR_BYTES),
         ];
         run_with_timeout(
             COMMAND_TIMEOUT,

@@ -204,8 +204,8 @@ fn equal_copies_after_a_crash_make_both_volumes_trusted() {
         node.wait_until("its volume is trusted", |n| !n.exists("var/unverified"));
 
         node.assert_call_order(&[
-            "drbdadm -- --start=0s --stop=16384s",
-            "drbdadm -- --start=16384s --stop=32768s",
+            "drbdadm -- --start=0s --stop=16392s",
+            "drbdadm -- --start=16384s --stop=32776s",
         ]);
         assert!(!peer.exists("var/unverified"));
         assert_eq!(reported_rollback(node), "no");

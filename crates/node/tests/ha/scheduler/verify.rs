@@ -48,7 +48,7 @@ fn a_verification_gives_way_keeps_its_rate_and_repeats_only_the_interrupted_slic
     assert_eq!(
         node.read("slices"),
         [0, 2048, 2048, 4096]
-            .map(|start| format!("--start={start}s --stop={}s\n", start + 2048))
+            .map(|start| format!("--start={start}s --stop={}s\n", start + 2048 + 8))
             .concat()
     );
     assert_eq!(
