@@ -50,6 +50,12 @@ const KEY_FAULTS: [&str; 8] = [
 /// data.
 pub const KEY_FAULT_SCENARIOS: &[crate::LabScenario] =
     &[("key_faults_under_load_lose_no_data", |world| {
+        // A saved cluster has just booted. For three minutes, its chunkservers deliberately do not
+        // say whether they have a new chunk, so a write that a crash interrupts may fail.
+        for node in ["cs1", "cs2", "cs3"] {
+            world.wait_until(node, "[ $(cut -d. -f1 /proc/uptime) -ge 180 ]", 240);
+        }
+
         assert_faults_under_load_lose_nothing(world, 16, &KEY_FAULTS)
     })];
 
