@@ -9,6 +9,7 @@
 
 pub mod action;
 pub mod config;
+mod failure_detection;
 pub mod ha_agent;
 pub mod lifecycle;
 pub mod moosefs;

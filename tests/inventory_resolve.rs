@@ -217,6 +217,46 @@ fn a_keepalived_password_sets_the_advert_interval_to_one_second() {
     assert_eq!((keepalived.advert_interval, keepalived.unicast), (1.0, false));
 }
 
+/// Resolves [`LAYERED_INVENTORY`] with one overlay.
+fn resolve_with_overlay(overlay: &str) -> Result<Cluster, String> {
+    resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY), named_source("b.yaml", overlay)])
+}
+
+#[test]
+fn the_tolerated_silence_is_limited_to_what_drbd_accepts() {
+    let resolve = |value| resolve_with_overlay(&format!("ha: {{tolerated_silence: {value}}}"));
+    assert!(resolve("1s").unwrap().ha.extra_tolerance().is_zero());
+    assert_eq!(resolve("30s").unwrap().ha.tolerated_silence.as_secs(), 30);
+
+    for value in ["999ms", "30s1ms"] {
+        let error = resolve(value).unwrap_err();
+        assert!(error.contains(&format!("tolerated_silence {value} is out of range")), "{error}");
+    }
+}
+
+#[test]
+fn an_explicit_advert_interval_must_allow_an_explicit_tolerated_silence() {
+    let resolve = |interval: u32| {
+        resolve_with_overlay(&format!(
+            "ha: {{tolerated_silence: 10s}}\nkeepalived: {{advert_interval: {interval}}}"
+        ))
+    };
+    let error = resolve(4).unwrap_err();
+    assert!(error.contains("contradicts advert_interval 4, which tolerates only 8s"), "{error}");
+
+    resolve(5).unwrap();
+    resolve_with_overlay("keepalived: {advert_interval: 0.1}").unwrap();
+}
+
+#[test]
+fn only_an_explicit_fence_wait_limits_the_wait_for_quorum() {
+    let default = resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY)]).unwrap().ha;
+    assert!(default.wait_for_quorum);
+    assert_eq!(default.fence_wait.as_secs(), 10);
+
+    assert!(!resolve_with_overlay("ha: {fence_wait: 10s}").unwrap().ha.wait_for_quorum);
+}
+
 #[test]
 fn anchors_and_aliases_work() {
     let shared = LAYERED_INVENTORY

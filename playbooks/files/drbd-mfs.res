@@ -16,6 +16,13 @@ resource {{ resource }} {
     net {
         cram-hmac-alg {{ cram_hmac_alg }};
         shared-secret "{{ secret }}";
+{% if timers %}
+        # Derived from ha.tolerated_silence (timeouts in tenths of a second).
+        ping-timeout {{ timers.ping_timeout }};
+        timeout {{ timers.timeout }};
+        ko-count {{ timers.ko_count }};
+        socket-check-timeout {{ timers.socket_check_timeout }};
+{% endif %}
 {% if nine %}
         fencing resource-and-stonith;
 {% endif %}

@@ -105,6 +105,10 @@ capabilities! {
     NOFAIL_OPTION: MountFuse 3 . 2 . 2,
         "read the mount option nofail",
         "nofail is omitted from the mount options";
+    DOWN_TIMER: Keepalived 2 . 2 . 3,
+        "wait for more than three missed adverts (down_timer_adverts)",
+        "a longer `ha.tolerated_silence` lengthens the advert interval, and a failover begins up \
+         to twice as late";
     TRACK_FILE: Keepalived 2 . 1 . 0,
         "track the content of a file (track_file)",
         "keepalived runs a small program every second instead";
@@ -149,6 +153,9 @@ impl ExternalProgram {
                 match (system.os.family()?, system.os.id.as_str(), system.os.major()) {
                     (PackageFamily::Yum, ..) => Some(ReleaseVersion::new(1, 3, 5)),
                     (PackageFamily::Apt, "debian", 10) => Some(ReleaseVersion::new(2, 0, 10)),
+                    (PackageFamily::Apt, "debian", 11) | (PackageFamily::Dnf, _, 8) => {
+                        Some(ReleaseVersion::new(2, 1, 5))
+                    }
                     (PackageFamily::Apt, "ubuntu", 18) => Some(ReleaseVersion::new(1, 3, 9)),
                     (PackageFamily::Apt, "ubuntu", 20) => Some(ReleaseVersion::new(2, 0, 19)),
                     (PackageFamily::Apt, "ubuntu", 22) => Some(ReleaseVersion::new(2, 2, 4)),

@@ -105,7 +105,7 @@ impl InventoryDocument {
             .section("keepalived", KeepalivedConfig::read);
         let ha = f
             .key("ha", "automatic failover: timeouts and witnesses")
-            .section("ha", RawHaConfig::read);
+            .section("ha", |f| RawHaConfig::read(f, &keepalived));
         let repositories = f
             .key("repositories", "package repositories")
             .section("repositories", RepositoryConfig::read);

@@ -7,6 +7,10 @@ use crate::inventory::stored_secret::SecretKind;
 const WARM_STANDBY_KEYWORDS: &[&str] = &["auto", "yes", "no"];
 /// The values of `ha.group_commit`, apart from booleans.
 const GROUP_COMMIT_KEYWORDS: &[&str] = &["auto", "no"];
+/// The default and minimum of `ha.tolerated_silence`.
+const DEFAULT_TOLERATED_SILENCE: Duration = Duration::from_secs(1);
+/// The maximum of `ha.tolerated_silence`, which is that of DRBD's `ping-timeout`.
+const MAX_TOLERATED_SILENCE: Duration = Duration::from_secs(30);
 
 /// The VRRP settings of the master pair.
 #[derive(Debug, Clone, Serialize)]
@@ -14,6 +18,9 @@ pub struct KeepalivedConfig {
     pub router_id: u8,
     /// Seconds; fractions need VRRP version 3.
     pub advert_interval: f64,
+    /// Whether the inventory sets the advert interval.
+    #[serde(skip)]
+    pub has_advert_interval: bool,
     pub unicast: bool,
     /// VRRP version 2 only.
     pub password: Option<Secret>,
@@ -26,12 +33,18 @@ pub struct HaConfig {
     pub witnesses: Vec<String>,
     pub witness_port: u16,
     pub witness_secret: Secret,
+    /// How long the active master may be unreachable before a failover begins.
+    #[serde(serialize_with = "serialize_duration")]
+    pub tolerated_silence: Duration,
     #[serde(serialize_with = "serialize_duration")]
     pub promote_wait: Duration,
     #[serde(serialize_with = "serialize_duration")]
     pub stop_wait: Duration,
     #[serde(serialize_with = "serialize_duration")]
     pub fence_wait: Duration,
+    /// Whether a master without peer and quorum waits indefinitely, instead of stepping down after
+    /// `fence_wait`. True unless the inventory sets that key.
+    pub wait_for_quorum: bool,
     #[serde(serialize_with = "serialize_duration")]
     pub fence_handicap: Duration,
     /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's
@@ -43,6 +56,13 @@ pub struct HaConfig {
     pub watchdog: bool,
     pub warm_standby: WarmStandbyMode,
     pub group_commit: GroupCommitMode,
+}
+
+impl HaConfig {
+    /// Returns the time by which the tolerated silence exceeds its default.
+    pub fn extra_tolerance(&self) -> Duration {
+        self.tolerated_silence.saturating_sub(DEFAULT_TOLERATED_SILENCE)
+    }
 }
 
 /// Whether mfsmaster flushes its changes in batches.
@@ -150,6 +170,7 @@ impl KeepalivedConfig {
         let default_interval = if password.is_some() { 1.0 } else { 0.5 };
         Self {
             router_id,
+            has_advert_interval: interval.is_some(),
             advert_interval: interval.map_or(default_interval, |i| i.value),
             unicast,
             password,
@@ -159,7 +180,7 @@ impl KeepalivedConfig {
 
 impl RawHaConfig {
     /// Reads the `ha` section and fills in the defaults, except for the witnesses.
-    pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
+    pub fn read(f: &mut FieldReader<'_, '_>, keepalived: &KeepalivedConfig) -> Self {
         let witnesses = f
             .key(
                 "witnesses",
@@ -181,6 +202,10 @@ impl RawHaConfig {
             .key("witness_secret", witness_secret)
             .cluster_secret(SecretKind::Witness, rule::validate_witness_secret)
             .unwrap_or(Secret::new(""));
+
+        let tolerated_silence =
+            read_tolerated_silence(f, keepalived).unwrap_or(DEFAULT_TOLERATED_SILENCE);
+        let wait_for_quorum = f.get("fence_wait").is_none();
         let mut read_timeout = |key, about, default_ms| {
             f.key(key, about).duration().unwrap_or(Duration::from_millis(default_ms))
         };
@@ -188,6 +213,7 @@ impl RawHaConfig {
             witnesses: Vec::new(),
             witness_port,
             witness_secret,
+            tolerated_silence,
             promote_wait: read_timeout(
                 "promote_wait",
                 "timeout for promoting the standby to DRBD Primary; default 30s",
@@ -201,10 +227,11 @@ impl RawHaConfig {
             ),
             fence_wait: read_timeout(
                 "fence_wait",
-                "how long a disconnected DRBD Primary tries to reach quorum before it fences \
-                 itself; default 10s",
+                "how long a master without peer and quorum waits before it steps down; default \
+                 unlimited",
                 10_000,
             ),
+            wait_for_quorum,
             fence_handicap: read_timeout(
                 "fence_handicap",
                 "how long a DRBD Secondary waits before it requests votes, so that the Primary can \
@@ -251,6 +278,37 @@ impl RawHaConfig {
             has_secret_key: f.get("witness_secret").is_some(),
         }
     }
+}
+
+/// Reads `tolerated_silence`. A value that is out of range, or that an explicit advert interval
+/// contradicts, is an error.
+fn read_tolerated_silence(
+    f: &mut FieldReader<'_, '_>,
+    keepalived: &KeepalivedConfig,
+) -> Option<Duration> {
+    let about = "how long the active master may be unreachable before a failover begins, from 1s \
+                 to 30s; default 1s";
+    let silence = f.key("tolerated_silence", about).duration()?;
+    let at = f.get("tolerated_silence")?.at;
+    let setting = format!("tolerated_silence {}", unit::format_compact_duration(silence));
+
+    if !(DEFAULT_TOLERATED_SILENCE..=MAX_TOLERATED_SILENCE).contains(&silence) {
+        let hint = "from 1s to 30s, the longest that DRBD waits for its peer";
+        f.reader.error(at, format!("{setting} is out of range"), hint);
+        return None;
+    }
+
+    let interval = keepalived.advert_interval;
+    let vrrp_tolerance = 2.0 * interval;
+    if keepalived.has_advert_interval && vrrp_tolerance < silence.as_secs_f64() {
+        let message = format!(
+            "{setting} contradicts advert_interval {interval}, which tolerates only \
+             {vrrp_tolerance}s"
+        );
+        f.reader.error(at, message, "remove keepalived.advert_interval: mfsctl then derives it");
+        return None;
+    }
+    Some(silence)
 }
 
 /// Reads the reserved space on the metadata volume in MiB, rounded up. `none` is 0.

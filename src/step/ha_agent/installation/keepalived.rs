@@ -16,6 +16,7 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::Cluster;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
+use crate::step::failure_detection::{VrrpFeatures, VrrpTimers};
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
 const CONFIG_TEMPLATE: &str = include_str!("../../../../playbooks/files/keepalived.conf");
@@ -137,12 +138,11 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
         interface.as_str()
     };
 
-    let use_short_adverts = can_use_short_adverts(view);
-    let advert = if use_short_adverts {
-        keepalived.advert_interval
-    } else {
-        keepalived.advert_interval.ceil()
+    let features = VrrpFeatures {
+        short_adverts: can_use_short_adverts(view),
+        down_timer: can_use_down_timer(view),
     };
+    let timers = VrrpTimers::derive(cluster, features);
     let context = json!({
         "node": node.name,
         "track_file": track_file,
@@ -152,8 +152,9 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
         "interface": interface,
         "router_id": keepalived.router_id,
         "priority": node.priority.unwrap_or(100),
-        "version": if use_short_adverts && keepalived.password.is_none() { 3 } else { 2 },
-        "advert_interval": advert.to_string(),
+        "version": if features.short_adverts && keepalived.password.is_none() { 3 } else { 2 },
+        "advert_interval": timers.advert_interval.to_string(),
+        "down_timer_adverts": timers.down_timer_adverts,
         "password": keepalived.password.as_ref().map(|p| p.expose()),
         "unicast": keepalived.unicast,
         "address": node.address,
@@ -225,6 +226,26 @@ fn can_use_short_adverts(view: &StepView) -> bool {
         || (!previous_config.contains(" version 2\n")
             && supports_short_adverts(view.facts)
             && peer_facts.is_none_or(supports_short_adverts))
+}
+
+/// Returns whether both masters support `down_timer_adverts`. They must agree, because the standby
+/// counts the intervals of the active master.
+fn can_use_down_timer(view: &StepView) -> bool {
+    if !view.facts.has_capability(&capability::DOWN_TIMER) {
+        return false;
+    }
+    if let Some(peer) = view.peer_facts() {
+        return peer.has_capability(&capability::DOWN_TIMER);
+    }
+
+    // If both masters had a lengthened interval instead, the unreachable peer returns with it.
+    let previous_config = view.facts.files.content(ha_layout::KEEPALIVED_CONF).unwrap_or_default();
+    let previous_interval = previous_config
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("advert_int ")?.parse::<f64>().ok());
+    previous_config.contains(" down_timer_adverts ")
+        || previous_interval
+            .is_none_or(|seconds| seconds <= view.cluster.keepalived.advert_interval)
 }
 
 /// Refuses a virtual IP outside the networks of `interface`, as can happen with masters in a /25:

@@ -18,6 +18,7 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::config::file::{ManagedFile, assigned_value};
 use crate::step::config::template;
+use crate::step::failure_detection::standard_advert_interval;
 use crate::step::{self, StepRefusal, StepView};
 
 const CONFIG_TEMPLATE: &str = include_str!("../../../../playbooks/files/mfs-ha.conf");
@@ -246,11 +247,11 @@ pub fn effective_vip_prefix(view: &StepView) -> u8 {
 }
 
 /// Returns the seconds that keepalived needs to elect a master: three missed adverts, the skew, and
-/// some slack for slow machines.
+/// some slack for slow machines. This also covers an election with `down_timer_adverts`.
 pub fn election_seconds(cluster: &Cluster) -> u64 {
     // The interval is in seconds and at most 255 in a valid inventory, so the cast loses nothing.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-    let election = (cluster.keepalived.advert_interval.max(0.0) * 4.0).ceil() as u64;
+    let election = (standard_advert_interval(cluster).max(0.0) * 4.0).ceil() as u64;
     election + 4
 }
 
@@ -336,6 +337,8 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "fence_wait": seconds(cluster.ha.fence_wait),
         "fence_handicap_centis": cluster.ha.fence_handicap.as_millis() / 10,
         "settle": election_seconds(cluster),
+        "tolerated_silence_ms": cluster.ha.tolerated_silence.as_millis(),
+        "wait_for_quorum": if cluster.ha.wait_for_quorum { "yes" } else { "no" },
         "reserve": cluster.ha.reserve_mib.map_or_else(String::new, |mib| mib.to_string()),
         "vip_command": ha_layout::VIP_COMMAND_FILE,
         "vip_command_wait": cluster.vip.command.as_ref().map(|command| command.timeout_seconds),

@@ -13,6 +13,7 @@ use crate::inventory::model::{Cluster, Node};
 use crate::inventory::secret::Secret;
 use crate::step::config::file::ManagedFile;
 use crate::step::config::template;
+use crate::step::failure_detection::DrbdTimers;
 use crate::step::{StepRefusal, StepView, facts_of};
 
 const MAIN_CONFIG: &str = include_str!("../../../../playbooks/files/drbd.conf");
@@ -104,6 +105,7 @@ pub(super) fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, S
         "port": drbd.port,
         "cram_hmac_alg": drbd.cram_hmac_alg,
         "secret": drbd.secret.expose(),
+        "timers": DrbdTimers::derive(view.cluster),
         "hosts": hosts,
     });
 
