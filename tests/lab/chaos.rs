@@ -12,6 +12,7 @@ pub mod bench;
 pub mod client;
 pub mod many_chunks;
 pub mod many_files;
+pub mod network;
 pub mod operators;
 pub mod overload;
 pub mod report;
@@ -19,6 +20,7 @@ pub mod runner;
 pub mod saved_runs;
 pub mod scenarios;
 pub mod standby;
+pub mod switch;
 pub mod throughput_bench;
 pub mod timeline;
 pub mod warm;
@@ -50,12 +52,6 @@ const KEY_FAULTS: [&str; 8] = [
 /// data.
 pub const KEY_FAULT_SCENARIOS: &[crate::LabScenario] =
     &[("key_faults_under_load_lose_no_data", |world| {
-        // A saved cluster has just booted. For three minutes, its chunkservers deliberately do not
-        // say whether they have a new chunk, so a write that a crash interrupts may fail.
-        for node in ["cs1", "cs2", "cs3"] {
-            world.wait_until(node, "[ $(cut -d. -f1 /proc/uptime) -ge 180 ]", 240);
-        }
-
         assert_faults_under_load_lose_nothing(world, 16, &KEY_FAULTS)
     })];
 
@@ -85,11 +81,16 @@ pub fn assert_faults_lose_nothing(world: &LabWorld, faults: &[&str]) {
 /// Works like [`assert_faults_lose_nothing`], with `load_writers` more writers that create, rename
 /// and delete files.
 pub fn assert_faults_under_load_lose_nothing(world: &LabWorld, load_writers: u64, faults: &[&str]) {
-    let mut runner = ChaosRunner::new(world);
-    runner.load_writers = load_writers;
     let faults: Vec<FaultScenario> =
         faults.iter().map(|name| scenarios::find_fault(name)).collect();
-    let outcomes = runner.run_batch(&faults);
+    assert_batch_loses_nothing(world, load_writers, &faults);
+}
+
+/// Works like [`assert_faults_under_load_lose_nothing`], with the faults instead of their names.
+fn assert_batch_loses_nothing(world: &LabWorld, load_writers: u64, faults: &[FaultScenario]) {
+    let mut runner = ChaosRunner::new(world);
+    runner.load_writers = load_writers;
+    let outcomes = runner.run_batch(faults);
     print_outcomes(&outcomes);
 
     // The failures are repeated in full at the end, because the preceding output is long and people

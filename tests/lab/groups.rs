@@ -1,5 +1,6 @@
 //! The list of all lab tests, [`GROUPS`].
 
+use crate::chaos::network;
 use crate::failover::{
     drill, frozen_agent, group_commit, many_files, paused, rollback, split_brain, switchover,
     three_machines, warm_standby, watchdog,
@@ -70,6 +71,31 @@ pub const GROUPS: &[ScenarioGroup] = &[
     .in_every_command(),
     // Failover
     ScenarioGroup::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
+    ScenarioGroup::new(
+        "network-faults",
+        SEVEN_NODES,
+        &[START, network::PORT_SCENARIOS, network::SWITCH_SCENARIOS, network::TIMER_SCENARIOS],
+    )
+    .timed(),
+    ScenarioGroup::new(
+        "network-faults-edge-cases",
+        SEVEN_NODES,
+        &[START, network::EDGE_CASE_SCENARIOS],
+    )
+    .timed(),
+    ScenarioGroup::new(
+        "network-faults-drbd9",
+        SEVEN_NODES,
+        &[START, drbd9::VERSION_CHECK, network::PORT_SCENARIOS, network::SWITCH_SCENARIOS],
+    )
+    .requires(KERNEL_ENV_VAR)
+    .timed(),
+    ScenarioGroup::new(
+        "network-faults-three-machines",
+        inventory!("three-machines"),
+        &[START, network::PORT_SCENARIOS, network::SWITCH_SCENARIOS],
+    )
+    .timed(),
     ScenarioGroup::new("switchover", SMALL, &[START, switchover::SCENARIOS]),
     ScenarioGroup::new("split-brain", SMALL, &[split_brain::SCENARIOS]),
     ScenarioGroup::new("ha-commands", SMALL, &[split_brain::COMMAND_SCENARIOS]).in_every_command(),

@@ -120,6 +120,11 @@ impl MfsctlRun {
         self.assert_output(&["nothing to do"])
     }
 
+    /// Returns whether the command had nothing to do on any host.
+    pub fn had_nothing_to_do(&self) -> bool {
+        self.has_line_starting_with("nothing to do") && !self.has_line_starting_with("done: ")
+    }
+
     fn has_line_starting_with(&self, prefix: &str) -> bool {
         self.stdout.lines().chain(self.stderr.lines()).any(|line| line.starts_with(prefix))
     }

@@ -74,6 +74,41 @@ fn build_recorder() -> Vec<u8> {
     fs::read(program).unwrap()
 }
 
+/// Returns the time from `since` until the next record of the running chaos load was acknowledged,
+/// according to its log on `writer`. Waits for that record if necessary.
+pub fn time_to_next_record(
+    world: &LabWorld,
+    writer: &str,
+    since: Instant,
+    timeout_secs: u64,
+) -> Result<Duration, String> {
+    // All times are in milliseconds since 1970. The last line is the current time.
+    let print_times = r#"awk '$1 == "T" { began = $2 } /^A r / { printf "%.0f\n", began + $5 }' \
+        "$(ls /root/chaos-*.log | tail -n 1)" && date +%s%3N"#;
+
+    loop {
+        let (code, output) = world.try_sh(writer, print_times, 60);
+        let elapsed = since.elapsed();
+        let times = output.lines().filter_map(|line| line.parse::<u64>().ok());
+        let mut times: Vec<Duration> = times.map(Duration::from_millis).collect();
+
+        if code == 0
+            && let Some(now) = times.pop()
+        {
+            let since_on_writer = now - elapsed;
+            let delays = times.iter().filter_map(|time| time.checked_sub(since_on_writer));
+            if let Some(delay) = delays.min() {
+                return Ok(delay);
+            }
+        }
+
+        if elapsed > Duration::from_secs(timeout_secs) {
+            return Err(format!("{writer}: no record within {timeout_secs} s (exit {code})"));
+        }
+        std::thread::sleep(Duration::from_secs(2));
+    }
+}
+
 /// One run of the recorder, which writes on one node and reads back on another. If both are the
 /// same node, it remounts before reading so that nothing comes from its cache.
 pub struct RecorderRun<'a> {

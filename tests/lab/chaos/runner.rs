@@ -52,6 +52,8 @@ pub struct FaultScenario {
     /// The time that an operation may take in addition to the outage and [`OPERATION_SLACK_SECS`],
     /// for reasons unrelated to the masters.
     pub extra_slack_secs: f64,
+    /// Whether the replicas of the volume are compared after the batch that contains this fault.
+    pub compares_replicas: bool,
     pub inject: FaultInjector,
 }
 
@@ -92,9 +94,34 @@ pub struct FaultOutcome {
     pub metadata_log: String,
 }
 
+/// The names and the address that differ between the clusters on which faults run.
+pub struct ClusterLayout {
+    pub writer: &'static str,
+    pub reader: &'static str,
+    pub chunkservers: [&'static str; 3],
+    pub vip: &'static str,
+}
+
+impl ClusterLayout {
+    const SEVEN_NODES: Self =
+        Self { writer: WRITER_NODE, reader: READER_NODE, chunkservers: WITNESSES, vip: VIP };
+    /// The layout of `three-machines.yaml`, which suits only faults that name no other node than
+    /// the masters.
+    const THREE_MACHINES: Self =
+        Self { writer: "cl", reader: "cl", chunkservers: ["m1", "m2", "cs"], vip: "172.16.24.47" };
+
+    fn of(world: &LabWorld) -> Self {
+        match world.lab().spec().node(WRITER_NODE) {
+            Some(_) => Self::SEVEN_NODES,
+            None => Self::THREE_MACHINES,
+        }
+    }
+}
+
 /// A provisioned lab whose masters are monitored continuously while faults are injected.
 pub struct ChaosRunner<'a> {
     pub world: &'a LabWorld,
+    pub layout: ClusterLayout,
     pub timeline: Arc<PairTimeline>,
     /// Whether the inventory asks for a warm standby. Each fault then waits for it.
     pub has_warm_standby: bool,
@@ -107,7 +134,9 @@ impl<'a> ChaosRunner<'a> {
     /// Installs the recorder on the clients and masters of a provisioned lab, starts monitoring,
     /// and waits until the master pair is stable.
     pub fn new(world: &'a LabWorld) -> Self {
-        client::install_recorder(world, &[WRITER_NODE, READER_NODE], VIP, &MASTERS);
+        let layout = ClusterLayout::of(world);
+        client::install_recorder(world, &[layout.writer, layout.reader], layout.vip, &MASTERS);
+
         let consoles = MASTERS
             .iter()
             .map(|m| ((*m).to_owned(), world.lab().console_log_path(m).unwrap()))
@@ -116,7 +145,7 @@ impl<'a> ChaosRunner<'a> {
         let has_warm_standby =
             world.try_sh(MASTERS[0], "grep -Eqx \"WARM_STANDBY='?yes'?\" /etc/mfs-ha.conf", 20).0
                 == 0;
-        let runner = Self { world, timeline, has_warm_standby, load_writers: 0, threads };
+        let runner = Self { world, layout, timeline, has_warm_standby, load_writers: 0, threads };
         runner.wait_until_stable(120).unwrap();
         runner
     }
@@ -252,12 +281,16 @@ impl<'a> ChaosRunner<'a> {
         scenarios: &[FaultScenario],
         outcomes_with_times: &mut Vec<(FaultOutcome, (u64, u64))>,
     ) -> Result<(), String> {
+        if self.load_writers > 0 {
+            self.wait_for_chunkserver_uptime();
+        }
+
         self.wait_until_stable(180).map_err(|e| format!("before the fault: {e}"))?;
         let name = format!("chaos-{}", unix_time_ms());
         let client = RecorderRun::start_with_load(
             self.world,
-            WRITER_NODE,
-            READER_NODE,
+            self.layout.writer,
+            self.layout.reader,
             name,
             self.load_writers,
         );
@@ -296,7 +329,42 @@ impl<'a> ChaosRunner<'a> {
 
         let report = client.finish();
         self.check_client_report(scenarios, &report, outcomes_with_times);
-        self.wait_until_healthy().map_err(|e| format!("status after the fault: {e}"))
+        self.wait_until_healthy().map_err(|e| format!("status after the fault: {e}"))?;
+
+        if scenarios.iter().any(|scenario| scenario.compares_replicas) {
+            self.compare_replicas()?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the chunkservers have run for three minutes. Until then, they deliberately do
+    /// not say whether they have a new chunk, so a write that a crash interrupts may fail.
+    fn wait_for_chunkserver_uptime(&self) {
+        for node in self.layout.chunkservers {
+            self.world.wait_until(node, "[ $(cut -d. -f1 /proc/uptime) -ge 180 ]", 240);
+        }
+    }
+
+    /// Compares the whole volume with DRBD's online verification, and fails if a block differs.
+    fn compare_replicas(&self) -> Result<(), String> {
+        let run = |node: &str, script: &str| match self.world.try_sh(node, script, 600) {
+            (0, _) => Ok(()),
+            (code, output) => Err(format!("online verification: {node}: exit {code}: {output}")),
+        };
+        let active = self.wait_until_stable(60)?;
+        let begin = Instant::now();
+
+        // After a crash, the standby runs its own verification.
+        run(Self::peer_of(&active), "while [ -e /var/lib/mfs-ha/unverified ]; do sleep 1; done")?;
+        run(
+            &active,
+            "dmesg -C && drbdadm verify --start=0 mfs || exit
+            until dmesg | grep 'Online verify *done'; do sleep 1; done
+            ! dmesg | grep -i 'out of sync' && { drbd; cat /proc/drbd; } | grep -w oos:0",
+        )?;
+
+        println!("  the replicas are identical; the comparison took {:.1?}", begin.elapsed());
+        Ok(())
     }
 
     /// Injects one fault, waits until the pair is stable, and records the measurements and
@@ -315,6 +383,7 @@ impl<'a> ChaosRunner<'a> {
 
         let standby_was_healthy = scenario.failover == FailoverExpectation::Required
             && self.is_reported_healthy(&roles.standby);
+        println!("injecting {} while {} is active", scenario.name, roles.active);
         let begin = Instant::now();
         let injected = (scenario.inject)(self, &roles);
         let settled = self.wait_until_stable(scenario.settle_timeout_secs);
@@ -497,11 +566,12 @@ impl<'a> ChaosRunner<'a> {
             "journalctl --since @{since} --until @{until} --no-pager -o short-unix | grep -v ' \
              sshd' | head -n 100"
         );
-        let log = self.world.try_sh(WRITER_NODE, &command, 60).1;
+        let writer = self.layout.writer;
+        let log = self.world.try_sh(writer, &command, 60).1;
         format!(
             "---- outages since {since}\n\
              {outages}---- slow operations\n\
-             {operations}---- {WRITER_NODE}\n\
+             {operations}---- {writer}\n\
              {log}"
         )
     }
@@ -554,8 +624,9 @@ impl<'a> ChaosRunner<'a> {
     /// entries and the copies on the chunkservers. Returns an empty string if there are none.
     fn describe_missing_chunks(&self) -> String {
         let Some(active) = self.timeline.serving_node() else { return String::new() };
+        let vip = self.layout.vip;
         let command =
-            format!("mfscli -H {VIP} -SMF | grep -o '[0-9A-F]\\{{16\\}}' | sort -u | head -5");
+            format!("mfscli -H {vip} -SMF | grep -o '[0-9A-F]\\{{16\\}}' | sort -u | head -5");
         let (code, ids) = self.world.try_sh(&active, &command, 60);
         let ids: Vec<(&str, u64)> = ids
             .split_whitespace()
@@ -577,7 +648,7 @@ impl<'a> ChaosRunner<'a> {
             self.world.try_sh(&active, &changes, 60).1
         );
 
-        for node in WITNESSES {
+        for node in self.layout.chunkservers {
             let names: Vec<String> =
                 ids.iter().map(|(id, _)| format!("-name 'chunk_{id}_*'")).collect();
             let command =
@@ -603,7 +674,7 @@ impl Drop for ChaosRunner<'_> {
 
 /// Returns the warnings and critical findings of a JSON status as `ID: message`. Input that is not
 /// JSON is returned unchanged as the only item.
-fn warnings_and_criticals(status: &str) -> Vec<String> {
+pub fn warnings_and_criticals(status: &str) -> Vec<String> {
     let Ok(status) = serde_json::from_str::<serde_json::Value>(status) else {
         return vec![status.to_owned()];
     };

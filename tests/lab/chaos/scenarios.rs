@@ -9,7 +9,7 @@ use super::runner::{
     ChaosRunner, FailoverExpectation, FaultScenario, OVERLAP_TOLERANCE_SECS, READER_NODE,
     RolesBeforeFault, VIP, WITNESSES, WRITER_NODE,
 };
-use super::{overload, standby, warm};
+use super::{network, overload, standby, warm};
 
 /// The result of injecting a fault. The error describes what did not go as planned.
 pub type InjectionResult = Result<(), String>;
@@ -436,13 +436,15 @@ pub const fn fault_scenario(
         settle_timeout_secs,
         max_duplicate_vip_secs: OVERLAP_TOLERANCE_SECS,
         extra_slack_secs: 0.0,
+        compares_replicas: false,
         inject,
     }
 }
 
 /// Returns the faults that can be injected into a cluster with or without a warm standby.
 pub fn catalogue(has_warm_standby: bool) -> Vec<FaultScenario> {
-    [ALL_FAULTS, if has_warm_standby { warm::WARM_FAULTS } else { &[] }].concat()
+    let warm_faults = if has_warm_standby { warm::WARM_FAULTS } else { &[] };
+    [ALL_FAULTS, network::NETWORK_FAULTS, warm_faults].concat()
 }
 
 /// Returns the scenario with this name. Panics if there is none.

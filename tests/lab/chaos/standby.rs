@@ -11,7 +11,7 @@ const SET_ADDRESS_VARS: &str = "set -- $(ip -o -4 addr show | sed -n 's/^[0-9]*:
 
 /// Prints the cursor of the last journal entry. A timestamp would not do, because an earlier fault
 /// may have changed the clock.
-const PRINT_JOURNAL_CURSOR: &str =
+pub const PRINT_JOURNAL_CURSOR: &str =
     "journalctl -n 1 -o cat --show-cursor --no-pager | sed -n 's/^-- cursor: //p'";
 
 /// Simulates a failure of the active master's disk. mfsmaster is killed first and kept from

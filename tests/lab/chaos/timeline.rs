@@ -38,6 +38,12 @@ impl MasterSample {
         self.is_primary() && self.vip && self.listens && self.mounted
     }
 
+    /// Returns whether the node waits for the quorum: it is Primary with suspended I/O and a
+    /// running mfsmaster, but without the virtual IP.
+    pub fn is_waiting(&self) -> bool {
+        self.is_primary() && self.frozen && self.listens && !self.vip
+    }
+
     /// Returns whether the node is a connected, up-to-date Secondary that runs no part of the
     /// service.
     pub fn is_healthy_standby(&self) -> bool {

@@ -5,6 +5,8 @@ use crate::LabScenario;
 
 /// The name that selects the groups that together run every command that changes a cluster.
 pub const EVERY_COMMAND: &str = "every-command";
+/// The longest name of a lab, without the prefix `test-`.
+const MAX_LAB_NAME_LENGTH: usize = 27;
 
 /// Scenarios on one subject, which use the same inventory.
 pub struct ScenarioGroup {
@@ -86,7 +88,8 @@ impl ScenarioGroup {
             is_partial: false,
         };
         if self.isolated.is_empty() {
-            return vec![test(self.name.to_owned(), self.name.to_owned(), sequence)];
+            let lab_name: String = self.name.chars().take(MAX_LAB_NAME_LENGTH).collect();
+            return vec![test(self.name.to_owned(), lab_name, sequence)];
         }
 
         let isolate = |(number, scenario): (u32, &LabScenario)| {

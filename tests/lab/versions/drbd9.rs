@@ -41,6 +41,13 @@ const INTERRUPTIONS: &[UpgradeInterruption] = &[
     UpgradeInterruption { condition: "drbd | grep -q cs:Verify", cuts_power: false },
 ];
 
+/// A check for groups that would also pass on a kernel with DRBD 8.4.
+pub const VERSION_CHECK: &[LabScenario] = &[("the_masters_run_drbd_9", |w| {
+    for master in ["m1", "m2"] {
+        w.sh(master, "grep 'version: 9' /proc/drbd");
+    }
+})];
+
 pub const SCENARIOS: &[LabScenario] = &[
     ("upgrade_is_refused_without_the_drbd_9_module", |w| {
         w.boot_lab_with_default_kernel();
