@@ -217,7 +217,7 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "short-cut",
-        "the active node is off the network for 6 s: healed inside the window of its self-fence",
+        "the active node is off the network for 6 s, and returns during the failover",
         FailoverExpectation::Allowed,
         150,
         short_isolation,
