@@ -358,7 +358,7 @@ impl<'a> ChaosRunner<'a> {
         run(Self::peer_of(&active), "while [ -e /var/lib/mfs-ha/unverified ]; do sleep 1; done")?;
         run(
             &active,
-            "dmesg -C && drbdadm verify --start=0 mfs || exit
+            "dmesg -C && drbdadm -- --start=0s verify mfs || exit
             until dmesg | grep 'Online verify *done'; do sleep 1; done
             ! dmesg | grep -i 'out of sync' && { drbd; cat /proc/drbd; } | grep -w oos:0",
         )?;
