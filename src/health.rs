@@ -25,6 +25,7 @@ pub mod older_data;
 pub mod ports;
 pub mod post_start;
 pub mod preflight;
+pub mod quorum_wait;
 pub mod reboot;
 pub mod rejected_config;
 pub mod repair;
@@ -184,6 +185,10 @@ pub fn evaluate_health(report: &ClusterReport) -> Vec<Finding> {
         let mut rule_findings = Findings { rule, items: Vec::new() };
         check(report, &mut rule_findings);
         findings.append(&mut rule_findings.items);
+    }
+
+    for node in report.nodes.iter().filter(|node| node.is_waiting_for_quorum()) {
+        quorum_wait::redirect_remedies_to_quorum_wait(&mut findings, &node.name);
     }
     rollback::redirect_remedies_to_rollback(&mut findings);
     findings.sort_by_key(|f| std::cmp::Reverse(f.severity));

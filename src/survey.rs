@@ -69,7 +69,10 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         probes.push(identity::identity_probe(layout::moosefs::CHUNKSERVER_ID, &disks));
     }
     if node.has_role(NodeRole::Master) {
-        probes.extend(drbd::drbd_probe(cluster, node));
+        // This probe comes first, because it tells the others whether the volume is frozen.
+        if let Some(probe) = drbd::drbd_probe(cluster, node) {
+            probes.insert(0, probe);
+        }
         probes.extend([
             network::network_probe(),
             ha_agent::ha_agent_probe(),
@@ -493,6 +496,36 @@ mod tests {
                 facts.packages != Default::default() && facts.blocks == Default::default(),
                 "{name}"
             );
+        }
+    }
+
+    #[test]
+    fn a_frozen_volume_is_not_read() {
+        let root = tempfile::tempdir().unwrap();
+        let proc_drbd = root.path().join("drbd");
+        let mut cluster = crate::step::testing::reference_cluster();
+        cluster.mount_point = root.path().join("volume").display().to_string();
+        std::fs::create_dir_all(cluster.data_path()).unwrap();
+        std::fs::write(format!("{}/metadata.mfs.back", cluster.data_path()), "MFSM NEW").unwrap();
+
+        let node = cluster.node("node1").unwrap();
+        let mut probes = node_probes(&cluster, node);
+        probes.retain(|probe| ["drbd", "moosefs", "mounts"].contains(&probe.name.as_str()));
+        probes[0].script = probes[0].script.replace("/proc/drbd", proc_drbd.to_str().unwrap());
+
+        for (flags, is_read) in [("r-----", true), ("s---d-", false)] {
+            let status = "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C";
+            std::fs::write(&proc_drbd, format!("version: 8.4.11\n 0: {status} {flags}\n")).unwrap();
+            let mut transport = LocalTransport::new("node1");
+            let outputs = run_probes(node, &mut transport, &probes, SURVEY_TIMEOUT).unwrap();
+
+            let text = output_text(&outputs, "moosefs");
+            let facts = moosefs::parse_moosefs_facts(&cluster, node, text).unwrap();
+            assert_eq!(text.contains(&format!("{}/", cluster.data_path())), is_read);
+            assert_eq!(facts.unreadable.contains(&cluster.data_path()), !is_read);
+
+            let mounts = mount::parse_mounts(output_text(&outputs, "mounts")).unwrap();
+            assert_eq!(mounts.dir_entries[&cluster.mount_point].is_empty(), !is_read);
         }
     }
 }

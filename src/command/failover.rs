@@ -56,6 +56,8 @@ const ACCEPT_HELP: &str = "Continue if this preflight check fails: chunkservers-
 /// If the witnesses cannot fence the active master, you must type its name, or give
 /// it with --dead. Outdated data is used only with --use-outdated-data.
 ///
+/// --force also lets a master that waits for a quorum continue without its standby.
+///
 /// Exit status: as for `mfsctl switchover`.
 ///
 /// Examples:

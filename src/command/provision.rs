@@ -156,6 +156,10 @@ fn plan<'a>(
     state: ClusterState,
 ) -> Result<Option<FailoverTest<'a>>> {
     let cluster = operation.cluster;
+    // A limited run may be needed to bring back the witnesses or the standby.
+    if args.limit.is_none() && args.only.is_empty() {
+        change::ensure_no_quorum_wait(cluster, &state)?;
+    }
     job.replan(state)?;
 
     let mut unobserved = find_unobserved_chunkservers(cluster, &job.state, &job.plan);

@@ -30,6 +30,13 @@ pub fn is_primary(cluster: &Cluster, state: &ClusterState, node: &str) -> bool {
     facts_of(state, node).is_some_and(|facts| is_primary_by_facts(cluster, facts))
 }
 
+/// Returns whether `node` is a Primary that waits for a quorum. A node without facts is not.
+pub fn is_waiting_for_quorum(cluster: &Cluster, state: &ClusterState, node: &str) -> bool {
+    facts_of(state, node)
+        .and_then(|facts| facts.drbd.resource(cluster))
+        .is_some_and(|drbd| drbd.is_waiting_for_quorum())
+}
+
 /// Returns whether the facts show the node as DRBD Primary. Without a DRBD status, a mounted DRBD
 /// device counts as proof: `drbdsetup status` of DRBD 9 may hang while the device works, and only a
 /// Primary's device can be mounted.

@@ -115,10 +115,18 @@ pub const IS_DRBD9_FUNCTION: &str = r#"is_nine() {
 "#;
 
 /// Builds the probe for DRBD on a master. Returns `None` for a node without metadata storage.
+///
+/// On a Primary with suspended I/O, the probe sets the shell variable `FROZEN_VOLUME` to the mount
+/// point. Later probes then skip the volume, because a read would block and could not be killed.
 pub fn drbd_probe(cluster: &Cluster, node: &Node) -> Option<ShellProbe> {
     let storage = node.storage.as_ref()?;
     let drbd = &cluster.drbd;
-    let args = [drbd.resource.clone(), drbd.minor().to_string(), storage.lv_path()];
+    let args = [
+        drbd.resource.clone(),
+        drbd.minor().to_string(),
+        storage.lv_path(),
+        cluster.mount_point.clone(),
+    ];
     let script = format!(
         "set -- {}\n{IS_DRBD9_FUNCTION}{BOUNDED_FUNCTION}{SCRIPT}",
         shell::shell_join(&args)
@@ -127,7 +135,7 @@ pub fn drbd_probe(cluster: &Cluster, node: &Node) -> Option<ShellProbe> {
 }
 
 /// The probe's script, which prints sections that begin with `@name`. Its arguments are `$1` the
-/// resource, `$2` the minor and `$3` the backing volume.
+/// resource, `$2` the minor, `$3` the backing volume and `$4` the mount point.
 const SCRIPT: &str = include_str!("drbd/probe.sh");
 
 /// Parses the output of [`drbd_probe`].

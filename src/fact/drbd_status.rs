@@ -137,6 +137,15 @@ impl DrbdStatus {
 }
 
 impl DrbdResource {
+    /// Returns whether this is a Primary that has lost its peer, and whose I/O stays suspended
+    /// until it has a quorum of the witnesses.
+    pub fn is_waiting_for_quorum(&self) -> bool {
+        self.role == DrbdResourceRole::Primary
+            && self.suspended
+            && self.frozen_by.is_none()
+            && !self.connection.is_connected()
+    }
+
     /// Returns whether the peers are connected and both disks are UpToDate, which is the only
     /// healthy state. An online verification may be running.
     pub fn is_in_sync(&self) -> bool {

@@ -343,6 +343,11 @@ impl NodeView {
             None => self.reachable.then_some(self.volume_mounted == Some(true)),
         }
     }
+
+    /// Returns whether the node is a Primary that has lost its peer and waits for a quorum.
+    pub fn is_waiting_for_quorum(&self) -> bool {
+        self.drbd.as_ref().is_some_and(|drbd| drbd.is_waiting_for_quorum())
+    }
 }
 
 impl ClusterReport {

@@ -8,7 +8,7 @@ use agent_status::{UnhealthyReason, legacy};
 
 use super::catalogue::{FindingDefinition, ha_agent, pair};
 use super::rules::{failover, volume_space};
-use super::{CLUSTER, Finding, Findings, Severity, drbd, rollback};
+use super::{CLUSTER, Finding, Findings, Severity, drbd, quorum_wait, rollback};
 use crate::fact::drbd_status::DrbdConnectionState;
 use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, WitnessVoteState};
 use crate::step::ha_agent::split_brain::TWO_MASTERS_HOLD_REASON;
@@ -72,9 +72,23 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
     check_pair_roles(&reports, all_answered, &mut findings);
     check_pauses(&reports, &mut findings);
     check_requested_roles(&reports, &mut findings);
+
+    for report in reports.iter().filter(|report| is_waiting_for_quorum(report)) {
+        quorum_wait::add_quorum_wait_finding(&mut findings, &report.node);
+        quorum_wait::redirect_remedies_to_quorum_wait(&mut findings.items, &report.node);
+    }
     rollback::redirect_remedies_to_rollback(&mut findings.items);
     findings.items.sort_by_key(|f| std::cmp::Reverse(f.severity));
     findings.items
+}
+
+/// Returns whether the report is that of a Primary that has given up the virtual IP because it has
+/// neither its peer nor a quorum.
+fn is_waiting_for_quorum(report: &HaReport) -> bool {
+    report.role == "Primary"
+        && !report.vip
+        && !report.is_replicating()
+        && report.unhealthy_reason() == UnhealthyReason::NoQuorum
 }
 
 /// Describes the promotions and demotions that ending the pause of failover would trigger. It is
@@ -93,6 +107,7 @@ fn describe_pending_transition(report: &HaReport) -> Option<String> {
     let primary = report.role == "Primary";
     let name = &report.node;
     match report.requested_role.as_str() {
+        "backup" | "fault" if is_waiting_for_quorum(report) => None,
         "master" if !primary => {
             Some(format!("{name} becomes active: keepalived has elected it meanwhile"))
         }

@@ -484,7 +484,7 @@ mod tests {
         assert_eq!(
             failed_check_names(&assess_machines(&alone, &["node2"])),
             ["witnesses"],
-            "the one that stays would fence itself"
+            "the one that stays would stop serving"
         );
     }
 

@@ -6,7 +6,9 @@ use serde_json::Value;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::HostResults;
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
+use crate::fact::cluster::is_waiting_for_quorum;
 use crate::health::preflight::{CheckName, CheckResult};
+use crate::health::quorum_wait::QUORUM_WAIT_FIX;
 use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::high_availability::{
     KEEPALIVED_CONF, WITNESS_CONF, drbd_resource_file,
@@ -153,6 +155,17 @@ pub fn ensure_no_blocking_refusal(operation: &Operation, plan: &ClusterPlan) -> 
 /// Refuses the change if any host refuses a step.
 pub fn ensure_no_refusal(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
     refuse_for_reasons(operation, plan.hosts.iter().filter_map(describe_refusal).collect())
+}
+
+/// Refuses the change if a master waits for a quorum, because its volume cannot be accessed.
+pub fn ensure_no_quorum_wait(cluster: &Cluster, state: &ClusterState) -> Result<()> {
+    for master in cluster.masters() {
+        if is_waiting_for_quorum(cluster, state, &master.name) {
+            let message = format!("{} has lost its peer and waits for a quorum", master.name);
+            return Err(Error::refused(message).hint(QUORUM_WAIT_FIX));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a non-empty change if a newer mfsctl provisioned the cluster. This version would restore

@@ -12,6 +12,7 @@ use remote::{CommandRequest, Transport};
 use crate::engine::fleet::Fleet;
 use crate::error::Result;
 use crate::fact::checkup::{self, CheckupFacts};
+use crate::fact::drbd;
 use crate::fact::reachability::{self, ReachabilityByTarget};
 use crate::health::Finding;
 use crate::health::doctor::{DoctorContext, InventoryDrift, evaluate_doctor_rules};
@@ -110,10 +111,14 @@ fn examine_node(
 ) -> NodeExamination {
     let clock = measure_clock_offset(transport);
     let probes = [checkup::checkup_probe(cluster, node), reachability::reachability_probe(targets)];
+
+    // The DRBD probe keeps the checkup from reading a frozen volume.
+    let drbd_probe = drbd::drbd_probe(cluster, node);
+    let all_probes: Vec<_> = drbd_probe.into_iter().chain(probes.iter().cloned()).collect();
     let probed = survey::run_probes(
         node,
         transport,
-        &probes,
+        &all_probes,
         CHECKUP_TIMEOUT + reachability::reachability_timeout(targets.len()),
     )
     .and_then(|outputs| {

@@ -10,16 +10,18 @@ use crate::context::CommandContext;
 use crate::engine::run::{HostStop, all_succeeded};
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::HostFacts;
+use crate::fact::cluster::is_waiting_for_quorum;
 use crate::fact::drbd_status::DrbdResourceRole;
 use crate::fact::journal::RunResult;
 use crate::health::forced_failover::{self, ForcedFailoverAssessment};
 use crate::health::preflight::CheckResult;
+use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::{ClusterPlan, HostPlan, HostStage, PlannedStep};
 use crate::playbook::{PlaybookStage, StageSelector};
 use crate::report;
 use crate::step::ha_agent::switchover::ForceLevel;
-use crate::step::{self, ClusterState, StepOutcome};
+use crate::step::{self, ClusterState, HostAction, StepOutcome};
 use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::{masters_hint, require_master};
 use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
@@ -36,7 +38,8 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs `mfsctl failover --force`: chooses the master to promote, prints what is known and what may
-/// be lost, obtains the operator's consent, and promotes that master without its peer.
+/// be lost, obtains the operator's consent, and promotes that master without its peer. A master
+/// that waits for a quorum needs no promotion, and continues with its running mfsmaster.
 pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let requested = target_from_flags(&cluster, args)?;
@@ -47,16 +50,18 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     let peer = cluster.peer(node);
     let direction = SwitchoverDirection { cluster: &cluster, from: peer, to: node };
     ensure_not_rolled_back(&snapshot.state, node)?;
+    check_peer_is_not_waiting(direction, &snapshot.state)?;
     check_peer_is_not_primary(&cluster, peer, &snapshot)?;
 
     let facts = step::facts_of(&snapshot.state, &node.name);
     let has_vip = facts.is_some_and(|facts| facts.network.has_address(cluster.vip.address));
-    if step::is_primary(&cluster, &snapshot.state, &node.name) && has_vip {
+    let is_waiting = is_waiting_for_quorum(&cluster, &snapshot.state, &node.name);
+    if step::is_primary(&cluster, &snapshot.state, &node.name) && has_vip && !is_waiting {
         return report_already_primary(direction, &snapshot);
     }
 
     let assessment = query_votes_and_assess(&mut operation, direction, facts)?;
-    let plan = plan_forced_failover(&cluster, node, &assessment);
+    let plan = plan_forced_failover(&cluster, node, &assessment, is_waiting);
     print_assessment_and_plan(&operation, args, node, peer, &assessment, &plan);
     if args.change.dry_run {
         return Ok(());
@@ -89,6 +94,10 @@ fn query_votes_and_assess(
     )
     .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
 
+    if drbd.is_some_and(|drbd| drbd.is_waiting_for_quorum()) {
+        let note = format!("{} waits for a quorum; its mfsmaster will continue", node.name);
+        assessment.known.push(note);
+    }
     if let Some(hold) = facts.and_then(|f| f.ha_agent.hold.as_ref()) {
         let note =
             format!("{} is {}; the forced failover ends the pause", node.name, hold.describe());
@@ -185,7 +194,13 @@ fn choose_target_master<'a>(
 /// Builds the refusal for two reachable masters, neither of which is the obvious target.
 fn ambiguous_target_error(cluster: &Cluster, state: &ClusterState, reachable: &[&Node]) -> Error {
     let has_primary = reachable.iter().any(|node| step::is_primary(cluster, state, &node.name));
-    let hint = if has_primary {
+    let has_waiting_master =
+        reachable.iter().any(|node| is_waiting_for_quorum(cluster, state, &node.name));
+
+    let hint = if has_waiting_master {
+        "one of them waits for a quorum: repair the network between them; or power off the master \
+         that is not to serve, then run this again"
+    } else if has_primary {
         "`mfsctl switchover` does a planned switchover; to force one of them to take over, name it \
          with --to NODE"
     } else {
@@ -224,6 +239,27 @@ fn choose_among_synced_secondaries<'a>(
     }
 }
 
+/// Refuses if the peer waits for a quorum. It would continue as a second active master if it
+/// obtained the votes later.
+fn check_peer_is_not_waiting(direction: SwitchoverDirection, state: &ClusterState) -> Result<()> {
+    let peer = &direction.from.name;
+    let target = &direction.to.name;
+    if !is_waiting_for_quorum(direction.cluster, state, peer) {
+        return Ok(());
+    }
+
+    let message = format!("{peer} is still Primary and waits for a quorum: it is not dead");
+    let error = Error::new(ErrorKind::Refused, message).nothing_changed();
+    if step::is_primary(direction.cluster, state, target) {
+        return Err(error.hint(format!(
+            "{target} has already taken over; {peer} becomes the standby when its network is back"
+        )));
+    }
+    Err(error
+        .hint("the service continues automatically when the masters or the witnesses are connected")
+        .hint(format!("to promote {target} now, power off {peer}, then run this again")))
+}
+
 /// Refuses if the peer is reachable and still Primary. Such a peer must be asked to step down, and
 /// is never overridden by force.
 fn check_peer_is_not_primary(
@@ -246,17 +282,43 @@ fn check_peer_is_not_primary(
         )))
 }
 
-/// Builds the single-stage plan, with its undo actions, that promotes `node` without its peer.
+/// Returns the actions that let a master that waits for a quorum continue. Unlike a promotion, they
+/// do not wait for an election, because keepalived is in its fault state until the wait ends.
+fn end_quorum_wait_actions(force_level: ForceLevel) -> Vec<HostAction> {
+    let mut actions = match force_level {
+        // The HA agent claims free votes by itself.
+        ForceLevel::Claim => Vec::new(),
+        ForceLevel::Seize => vec![HostAction::run(
+            "acquire quorum by taking the dead peer's votes",
+            [HA_SCRIPT, "seize", "THE-PEER-IS-DEAD"],
+        )],
+        ForceLevel::WithoutWitnesses => vec![HostAction::run(
+            "continue without witnesses",
+            [HA_SCRIPT, "seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"],
+        )],
+    };
+
+    actions.push(HostAction::run("resume automatic failover", [HA_SCRIPT, "unhold"]));
+    actions
+}
+
+/// Builds the single-stage plan, with its undo actions, that makes `node` serve without its peer.
 fn plan_forced_failover(
     cluster: &Cluster,
     node: &Node,
     assessment: &ForcedFailoverAssessment,
+    is_waiting: bool,
 ) -> ClusterPlan {
-    let (actions, undo) = step::ha_agent::switchover::forced_failover_actions(
-        cluster,
-        assessment.force_level,
-        assessment.older_data,
-    );
+    let (actions, undo) = if is_waiting {
+        (end_quorum_wait_actions(assessment.force_level), Vec::new())
+    } else {
+        step::ha_agent::switchover::forced_failover_actions(
+            cluster,
+            assessment.force_level,
+            assessment.older_data,
+        )
+    };
+
     let as_steps = |actions| {
         vec![PlannedStep { name: "forced-takeover", outcome: StepOutcome::Actions(actions) }]
     };
@@ -575,5 +637,35 @@ mod tests {
                 "{primary:?} {votes} {passed} {undone}"
             );
         }
+    }
+
+    #[test]
+    fn a_waiting_master_overrides_the_witnesses_only_as_far_as_needed() {
+        for (force_level, seizes, ignores_witnesses) in [
+            (ForceLevel::Claim, false, false),
+            (ForceLevel::Seize, true, false),
+            (ForceLevel::WithoutWitnesses, true, true),
+        ] {
+            let actions = format!("{:?}", end_quorum_wait_actions(force_level));
+            assert_eq!(actions.contains("THE-PEER-IS-DEAD"), seizes, "{actions}");
+            assert_eq!(actions.contains("WITHOUT-WITNESSES"), ignores_witnesses, "{actions}");
+        }
+    }
+
+    #[test]
+    fn the_standby_is_not_promoted_beside_a_waiting_master() {
+        let mut world = crate::step::testing::StepFixture::new();
+        let waiting = "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s---d-";
+        world.facts_mut("node1").drbd.status.resources =
+            vec![crate::health::testing::drbd_resource(waiting)];
+
+        let cluster = &world.cluster;
+        let check_target = |name: &str| {
+            let to = cluster.node(name).unwrap();
+            let direction = SwitchoverDirection { cluster, from: cluster.peer(to), to };
+            check_peer_is_not_waiting(direction, &world.state)
+        };
+        assert_eq!(check_target("node2").unwrap_err().kind, ErrorKind::Refused);
+        assert!(check_target("node1").is_ok());
     }
 }

@@ -36,7 +36,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// clients wait until the pause ends. A reboot ends the pause on that node. Run the
 /// command again to set a new end; you cannot shorten another operator's pause.
 /// Fencing stays active: a Primary that loses its peer and the quorum still
-/// reboots itself.
+/// stops serving, and steps down if the peer has the votes.
 ///
 /// The command is refused if a master is unreachable, because that master could
 /// still take over. Use --limit to pause only the reachable master.

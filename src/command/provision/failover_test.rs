@@ -201,7 +201,7 @@ fn wait_until_ready(operation: &mut Operation, switchover: &Playbook) -> Result<
 /// of the witnesses.
 fn test_fence_handler(operation: &mut Operation, direction: SwitchoverDirection) -> Result<()> {
     let SwitchoverDirection { cluster, from: active, to: standby } = direction;
-    // Without a quorum, the test would make the active master reboot itself.
+    // Without a quorum, the test would make the active master stop serving.
     let votes = query_witness_votes(operation, active)?;
     let available = votes.answered.saturating_sub(votes.held_by_peer);
     let has_quorum = 2 * available > votes.total;

@@ -11,6 +11,7 @@ use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::all_succeeded;
 use crate::error::{Error, Result};
+use crate::fact::cluster::is_waiting_for_quorum;
 use crate::health::ok_to_stop::{self, StopAssessment, StopRequest, StopSafety};
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::model::{Cluster, NodeRole};
@@ -124,7 +125,11 @@ pub fn stop_services(
         return Ok(());
     }
 
-    let master_stop = direction_if_master_stops(&cluster, &snapshot, &job.plan);
+    // A master that waits for a quorum cannot save its metadata, so there is no save to verify.
+    let master_stop =
+        direction_if_master_stops(&cluster, &snapshot, &job.plan).filter(|direction| {
+            !is_waiting_for_quorum(&cluster, &snapshot.state, &direction.from.name)
+        });
     let question = format!("stop {}: {} actions", selection.name, job.plan.len());
     let results =
         change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
@@ -178,8 +183,11 @@ pub fn collect_stop_blockers(
     if !selection.is_whole_cluster {
         let peer_keeps_running =
             cluster.nodes_with_role(NodeRole::Master).any(|n| !selection.nodes.contains(&n.name));
-        blockers.lone_active_master =
-            master_stop.filter(|_| peer_keeps_running).map(|direction| direction.from.name.clone());
+        // A master that waits for a quorum serves no client, and cannot switch over.
+        blockers.lone_active_master = master_stop
+            .filter(|_| peer_keeps_running)
+            .map(|direction| direction.from.name.clone())
+            .filter(|name| !is_waiting_for_quorum(cluster, &snapshot.state, name));
         let assessment = ok_to_stop::assess_stop(
             cluster,
             &snapshot.report,

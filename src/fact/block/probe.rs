@@ -73,9 +73,11 @@ pub fn block_device_probe_inspecting(
     if !script.is_empty() {
         // dash's built-in `echo` interprets backslashes, which names may contain.
         let all = shell::shell_quote(&format!("echo() {{ printf '%s\\n' \"$*\"; }}\n{script}:\n"));
+        // blkid and LVM would block on a frozen DRBD device, and keep it open during a demotion.
         script = format!(
-            "{BOUNDED_FUNCTION}if said=$(bounded {PROBE_TIMEOUT_SECS} sh -c {all}); then printf \
-             '%s\\n' \"$said\"; else echo '{TIMEOUT_OUTPUT}'; fi\n"
+            "{BOUNDED_FUNCTION}if [ -z \"${{FROZEN_VOLUME-}}\" ] && said=$(bounded \
+             {PROBE_TIMEOUT_SECS} sh -c {all}); then printf '%s\\n' \"$said\"; else \
+             echo '{TIMEOUT_OUTPUT}'; fi\n"
         );
     }
     ShellProbe { name: NAME.to_owned(), script: script + ":\n" }

@@ -34,7 +34,9 @@ torn() {
     [ ! -s "$f" ] || [ "$(tail -c 1 -- "$f" | od -An -tx1 | tr -d ' ')" = 0a ] || echo "torn $f"
   done
 }
-[ -z "$5" ] || torn "$5"/changelog.[1-9]*.mfs
+data=$5
+[ -z "${FROZEN_VOLUME-}" ] || data=
+[ -z "$data" ] || torn "$data"/changelog.[1-9]*.mfs
 [ -z "$6" ] || torn "$6"/changelog_ml.[1-9]*.mfs
 if [ -n "$6" ]; then
   # The changelogs that were downloaded with the metadata can fill a gap. The newest changelogs are
@@ -48,7 +50,6 @@ if [ -n "$6" ]; then
     END { tell() }' \
     "$6"/changelog_ml.[0-9].mfs "$6"/changelog_ml.[12][0-9].mfs 2>/dev/null
 fi
-data=$5
 shift 6
 for f; do shift; set -- "$@" "$f.mfsctl-previous"; done
 [ -z "$data" ] || set -- "$@" "$data/.mfsmaster_info.txt"

@@ -1,8 +1,9 @@
-echo @proc; well=no nine=no
+echo @proc; well=no nine=no FROZEN_VOLUME=
 if [ -r /proc/drbd ]; then
   while IFS= read -r line; do
     printf '%s\n' "$line"
     case $line in 'version: 9'*) nine=yes ;; *" $2: cs:Connected "*" ds:UpToDate/UpToDate "*) well=yes ;; esac
+    case " $line" in *" $2: cs:"*" ro:Primary/"*" s"[-a]*) export FROZEN_VOLUME="$4" ;; esac
   done </proc/drbd
 fi
 echo @available; modinfo -F version drbd 2>/dev/null
@@ -20,6 +21,7 @@ if [ $well = no ] && [ -r /proc/drbd ] && command -v drbdsetup >/dev/null; then
       printf '%s\n' "$said"
       # Without --verbose it has a word for connection and replication only where something is amiss.
       case $(timeout 5 drbdsetup status "$1" 2>/dev/null) in
+      *' role:Primary suspended:'*) export FROZEN_VOLUME="$4" ;;
       *connection:* | *replication:*) ;;
       *' disk:UpToDate'*peer-disk:UpToDate*) well=yes ;;
       esac

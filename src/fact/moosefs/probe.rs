@@ -94,13 +94,7 @@ fn files_script(cluster: &Cluster, node: &Node) -> String {
     let mut headers = Vec::new();
     if node.has_role(NodeRole::Master) {
         let data = cluster.data_path();
-        globs.push(format!(
-            "{0}/* {0}/{1}",
-            shell::shell_quote(&cluster.mount_point),
-            moosefs_layout::VOLUME_STATE_DIR
-        ));
-        globs.push(format!("{}/*", shell::shell_quote(&data)));
-        globs.push(format!("{}/.mfsctl*", shell::shell_quote(&data)));
+        globs.push("\"$@\"".to_owned());
         headers.extend([format!("{data}/metadata.mfs"), format!("{data}/metadata.mfs.back")]);
         headers.extend(
             ["metadata.mfs", "metadata.mfs.back"]
@@ -124,6 +118,9 @@ fn files_script(cluster: &Cluster, node: &Node) -> String {
         );
     }
 
+    if node.has_role(NodeRole::Master) {
+        script += &select_volume_files_script(cluster);
+    }
     globs.extend(node.disks.iter().map(|disk| shell::shell_quote(&disk.path)));
     if !globs.is_empty() {
         // Names may have line feeds in them.
@@ -137,11 +134,25 @@ fn files_script(cluster: &Cluster, node: &Node) -> String {
     if !headers.is_empty() {
         let files = shell::shell_join(&headers);
         script += &format!(
-            "section headers; for f in {files}; do [ -f \"$f\" ] && {{ echo \"$f\"; od -An -v -tx1 \
-             -N24 \"$f\"; }}; done\n"
+            "section headers; for f in {files}; do\n\
+             [ -z \"${{FROZEN_VOLUME-}}\" ] || case $f in \"$FROZEN_VOLUME\"/*) continue ;; esac\n\
+             [ -f \"$f\" ] && {{ echo \"$f\"; od -An -v -tx1 -N24 \"$f\"; }}; done\n"
         );
     }
     script
+}
+
+/// Returns the shell that sets `$@` to the files on the metadata volume, or to nothing if the
+/// volume is frozen.
+fn select_volume_files_script(cluster: &Cluster) -> String {
+    let volume = shell::shell_quote(&cluster.mount_point);
+    let data_path = cluster.data_path();
+    let data = shell::shell_quote(&data_path);
+    format!(
+        "set --; [ -n \"${{FROZEN_VOLUME-}}\" ] || set -- {volume}/* {volume}/{} {data}/* \
+         {data}/.mfsctl*\n",
+        moosefs_layout::VOLUME_STATE_DIR
+    )
 }
 
 /// Returns the shell that lists the metadata and chunk directories of `node` that exist but cannot

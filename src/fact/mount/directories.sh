@@ -7,6 +7,7 @@ for d in "$@"; do
   done
   [ -d "$d" ] || continue
   printf '@%s\n' "$d"
+  [ "$d" != "${FROZEN_VOLUME-}" ] || continue
   n=0
   for f in "$d"/* "$d"/.[!.]* "$d"/..?*; do
     if [ -e "$f" ] || [ -L "$f" ]; then printf ' %s\n' "${f##*/}"; n=$((n + 1)); fi

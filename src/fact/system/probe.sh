@@ -14,6 +14,7 @@ if [ -e /sys/fs/selinux/class/file ]; then
   printf system_u:object_r:mfsctl_module_t:s0 2>/dev/null >/sys/fs/selinux/context &&
     echo selinux-module
 fi
+for d do shift; [ "$d" = "${FROZEN_VOLUME-}" ] || set -- "$@" "$d"; done
 df -P -k / /var /run "$@" 2>/dev/null
 echo ---
 set -- /etc/os-release; [ -r "$1" ] || set -- /etc/redhat-release

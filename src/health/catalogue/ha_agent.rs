@@ -135,7 +135,7 @@ super::entries! {
          -t mfs-witness` on those nodes.";
     WITNESS_MAJORITY_LOST: Critical "witness-majority-lost",
         "quorum is lost: too few witnesses answer",
-        "If a master loses its peer now, it freezes and then reboots.",
+        "If a master loses its peer now, it stops serving and waits for a quorum.",
         "`mfsctl provision --only witnesses` starts the witnesses. If some still do not answer \
          (`mfsctl ha status` names them), check the network and the firewalls, and see `journalctl \
          -t mfs-witness` on those nodes.";

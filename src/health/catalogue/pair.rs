@@ -181,10 +181,11 @@ super::entries! {
         "On the Secondary: `drbdadm disconnect mfs && drbdadm connect mfs`. The different blocks \
          are then copied again. Check the disks.";
     DRBD_FROZEN: Critical "drbd-frozen", "I/O on the metadata volume is frozen",
-        "All clients are blocked. Usually the peer is lost, and this node is not allowed to \
-         continue alone. DRBD 9 also reports other causes.",
-        "Check that the witnesses answer and that the other master is really down. The node \
-         resumes I/O automatically when it acquires quorum.";
+        "All clients are blocked. Usually the peer is lost, and this master waits for a \
+         quorum. DRBD 9 also reports other causes.",
+        "Bring back the network, the other master or the witnesses. The master then continues or \
+         becomes the standby automatically. If they are gone for good, see `mfsctl failover \
+         --force --dry-run`.";
     DRBD_NO_QUORUM: Critical "drbd-no-quorum", "DRBD has no quorum",
         "DRBD does not allow writes on this node.",
         "Make the other master or the tiebreaker reachable.";

@@ -173,10 +173,10 @@ fn check_quorum_remains(
     let measured = match (remaining >= needed, peer_stays) {
         (true, _) => format!("{remaining} of {total} reachable witnesses are left"),
         (false, true) => format!(
-            "{remaining} of {total} are left: a master that loses its peer then would reboot itself"
+            "{remaining} of {total} are left: a master that loses its peer then would stop serving"
         ),
         (false, false) => {
-            format!("{remaining} of {total} are left: the remaining master would reboot itself")
+            format!("{remaining} of {total} are left: the remaining master would stop serving")
         }
     };
 

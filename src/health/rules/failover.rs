@@ -7,6 +7,7 @@ use agent_status::{FaultKind, UnhealthyReason, VolumeProblem};
 
 use super::super::catalogue::ha_agent;
 use super::super::node_view::join_obstacle_reasons;
+use super::super::quorum_wait::QUORUM_WAIT_FIX;
 use super::super::{
     ClusterReport, Findings, HaAgentView, NodeView, Severity, older_data, rejected_config, rollback,
 };
@@ -31,11 +32,15 @@ pub(super) fn join_node_names(nodes: &[&NodeView]) -> String {
 }
 
 /// Returns advice on how to get a master serving again when none does. Returns `None` if a Primary
-/// runs mfsmaster, or if the HA agents reveal no cause.
+/// runs mfsmaster without waiting for a quorum, or if the HA agents reveal no cause.
 pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
     let reachable: Vec<&NodeView> = reachable_masters(report).collect();
     let unreachable: Vec<&NodeView> =
         report.with_role(NodeRole::Master).filter(|n| !n.reachable).collect();
+
+    if let Some(waiting) = reachable.iter().find(|node| node.is_waiting_for_quorum()) {
+        return Some(format!("{} waits for a quorum: {QUORUM_WAIT_FIX}", waiting.name));
+    }
 
     // A running mfsmaster may still be loading the metadata.
     let runs_master =

@@ -3,7 +3,7 @@
 //! is a rule, starting with [`check_vip_holder`].
 
 use super::super::catalogue::{FindingDefinition, pair};
-use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd};
+use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd, quorum_wait};
 use super::failover::{join_node_names, outage_recovery_fix, reachable_masters};
 use super::versions::describe_incompatible_drbd_modules;
 use crate::fact::drbd_status::{
@@ -337,6 +337,11 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
 pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else { continue };
+        if drbd.is_waiting_for_quorum() {
+            quorum_wait::add_quorum_wait_finding(findings, &node.name);
+            continue;
+        }
+
         let expected = "I/O running, quorum held";
         let (problem, fix) = match (drbd.frozen_by, drbd.suspended, drbd.quorum) {
             (Some(IoSuspendReason::Forced), ..) => (

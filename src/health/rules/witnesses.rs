@@ -60,7 +60,7 @@ fn check_active_master_reaches_quorum(report: &ClusterReport, findings: &mut Fin
         } else {
             let message = format!(
                 "{answering} of {total} witnesses answer, no quorum: if this master loses its peer \
-                 now, it freezes and then reboots"
+                 now, it stops serving and waits for a quorum"
             );
             findings.add(
                 &ha_agent::WITNESS_MAJORITY_LOST,
