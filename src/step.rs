@@ -28,6 +28,7 @@ pub use action::{
 use serde::Serialize;
 
 use crate::fact::HostFacts;
+use crate::fact::cluster::is_waiting_for_quorum;
 pub use crate::fact::cluster::{
     ClusterState, active_master, facts_of, is_primary, non_master_with_vip, previous_vip_in_use,
     survey_failure_reason,
@@ -256,6 +257,12 @@ pub fn plan_step(step: &StepDefinition, view: &StepView) -> StepOutcome {
         .find(has_hung_disk)
         .filter(|_| depends_on_disks)
     {
+        Some(node) if is_waiting_for_quorum(view.cluster, view.state, &node.name) => {
+            StepOutcome::refused(
+                format!("{} waits for a quorum, so its disks cannot be examined", node.name),
+                "`mfsctl status` says how to end the wait; then run this again",
+            )
+        }
         Some(node) => {
             let serves = is_primary(view.cluster, view.state, &node.name);
             let failover_advice =

@@ -1,1 +1,1 @@
-# Generation of these scripts: 63
+# Generation of these scripts: 64

@@ -19,6 +19,10 @@ pub enum StatusEvent {
     MasterHangs,
     /// A majority of the witnesses lets this node continue without its peer.
     VotesWon,
+    /// This Primary has not won a quorum in time, and waits for one with its writes suspended.
+    WaitingForQuorum,
+    /// A forced demotion begins.
+    DemotionForced(ForcedDemotionCause),
     /// The peer has reconnected while DRBD's fencing request was pending.
     PeerReturned,
     /// The DRBD disk lacks changes that it had before.
@@ -40,6 +44,10 @@ impl StatusEvent {
             Self::MasterRestarting => "mfsmaster ended: starting it again here",
             Self::MasterHangs => "mfsmaster hangs",
             Self::VotesWon => "this node has the votes: it goes on without its peer",
+            Self::WaitingForQuorum => {
+                "this node has neither its peer nor a quorum, and waits with its writes suspended"
+            }
+            Self::DemotionForced(cause) => cause.message(),
             Self::PeerReturned => "the peer is back",
             Self::DiskRolledBack => {
                 "the DRBD disk of this node was rolled back, and lacks changes that it had before"
@@ -150,6 +158,8 @@ impl FaultCause {
 pub enum HealthProblem {
     /// An operator has stopped this node.
     StoppedByOperator,
+    /// A forced demotion is in progress.
+    DemotionForced,
     /// A fault has not expired yet.
     FaultActive,
     /// This node lets the peer win the election for a switchover.
@@ -191,6 +201,7 @@ impl HealthProblem {
     pub fn message(self) -> &'static str {
         match self {
             Self::StoppedByOperator => "stopped on purpose",
+            Self::DemotionForced => "it is stepping down after the loss of its peer",
             Self::FaultActive => "a fault keeps it from serving for a while",
             Self::Switchover => "planned move to the peer",
             Self::DrbdDown => "DRBD is not up",
@@ -214,26 +225,27 @@ impl HealthProblem {
     }
 }
 
-/// Why a node fences itself by a reboot.
+/// Why a Primary whose writes are suspended gives up its volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RebootCause {
-    /// This Primary has lost its peer, and the witnesses have voted for the peer.
+pub enum ForcedDemotionCause {
+    /// The witnesses have voted for the peer.
     PeerHoldsVotes,
-    /// This Primary has lost its peer, and has not won a quorum of the witnesses in time.
+    /// This node has not won a quorum within the time that it may wait.
     QuorumTimeout,
-    /// A step of the demotion has failed.
-    DemotionFailed,
+    /// The masters reach each other again, but DRBD has refused to connect them.
+    ConnectionRefused,
+    /// This node is to be demoted for another reason, and the usual steps would block.
+    DemotionBlocked,
 }
 
-impl RebootCause {
+impl ForcedDemotionCause {
     /// Describes the cause in a short sentence.
     pub fn message(self) -> &'static str {
         match self {
-            Self::PeerHoldsVotes => "Primary without its peer, which has the votes",
-            Self::QuorumTimeout => {
-                "Primary without its peer and without a majority of the witnesses"
-            }
-            Self::DemotionFailed => "the volume cannot be released",
+            Self::PeerHoldsVotes => "the witnesses have voted for the peer",
+            Self::QuorumTimeout => "neither the peer nor a quorum was reached in time",
+            Self::ConnectionRefused => "DRBD refuses the peer, which may have been promoted",
+            Self::DemotionBlocked => "this node must stop serving while its writes are suspended",
         }
     }
 }

@@ -82,7 +82,7 @@ impl FailoverCore {
 
         let should_be_running =
             self.is_elected() && self.job.is_none() && !self.persistent.stay_down;
-        if !should_be_running || self.is_paused() {
+        if !should_be_running || self.runtime.is_demotion_forced || self.is_paused() {
             return;
         }
 

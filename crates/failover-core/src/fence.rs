@@ -2,14 +2,14 @@
 //! point is [`FailoverCore::on_fence_requested`].
 
 use crate::FailoverCore;
-use crate::events::{RebootCause, StatusEvent};
+use crate::events::{ForcedDemotionCause, StatusEvent};
 use crate::messages::CoreAction;
 use crate::observation::Millis;
 use crate::timeouts::{
     FENCE_REFUSAL_CACHE_MS, MIN_FENCE_CLAIM_TIMEOUT_MS, STANDBY_CLAIM_INTERVAL_MS,
 };
 use crate::votes::{AT_ONCE, QueryPurpose};
-use crate::witness_set::VoteToken;
+use crate::witness_set::{VoteTally, VoteToken};
 
 /// A fence request for whose answer DRBD is waiting.
 pub(crate) struct PendingFence {
@@ -29,6 +29,17 @@ impl FailoverCore {
         self.pending_fence.is_some()
     }
 
+    /// Returns whether this Primary has given up its claim, and waits until it could win a quorum.
+    pub fn is_waiting_for_quorum(&self) -> bool {
+        self.pending_fence.as_ref().is_some_and(|fence| fence.expired) && self.may_wait_for_quorum()
+    }
+
+    fn may_wait_for_quorum(&self) -> bool {
+        self.timeouts.waits_for_quorum
+            && self.observed.are_writes_suspended()
+            && !self.is_demoting()
+    }
+
     /// Handles a fence request from DRBD by claiming the witnesses' votes. A standby delays its
     /// claim to give the active master a head start.
     ///
@@ -36,7 +47,7 @@ impl FailoverCore {
     /// standby is refused at once if it cannot read its state or was refused a moment ago.
     pub(crate) fn on_fence_requested(&mut self) {
         let is_primary = self.observed.is_primary();
-        if !is_primary && self.state_unreadable {
+        if self.runtime.is_demotion_forced || (!is_primary && self.state_unreadable) {
             return self.emit(CoreAction::AnswerFence(false));
         }
 
@@ -93,13 +104,12 @@ impl FailoverCore {
     }
 
     /// Advances a pending fence request at each tick: answers it if the peer is back or the votes
-    /// were won otherwise, self-fences a Primary after its deadline, or repeats an undecided
-    /// claim.
+    /// were won otherwise, handles the deadline of a Primary, or repeats an undecided claim.
     pub(crate) fn advance_fence(&mut self) {
         let Some(fence) = &mut self.pending_fence else { return };
         let token = fence.token;
         if self.observed.is_connected() {
-            return self.cancel_fence(token);
+            return self.cancel_fence();
         }
 
         // The votes were won meanwhile: by an operator, or by DRBD's handler itself while the HA
@@ -109,10 +119,15 @@ impl FailoverCore {
             return self.answer_fence(true);
         }
 
+        // An operator has demoted the Primary by hand.
+        if fence.expired && !self.observed.is_primary() && !self.observed.mounted {
+            return self.refuse_pending_fence();
+        }
+
         let mut is_retry_due = core::mem::take(&mut fence.retry_due);
         let remaining = fence.deadline.saturating_sub(self.now);
         if self.observed.is_primary() && remaining == 0 {
-            return self.abandon_claim_then_self_fence();
+            return self.wait_for_quorum_or_step_down();
         }
 
         let may_repeat = self.observed.is_primary()
@@ -128,7 +143,7 @@ impl FailoverCore {
     }
 
     /// Handles the result of a claim for a fence request. With a majority the node continues
-    /// without its peer. Otherwise a standby is refused, while a Primary self-fences if the
+    /// without its peer. Otherwise a standby is refused, while a Primary steps down if the
     /// witnesses vote for the peer and retries if they reached no decision.
     pub(crate) fn on_fence_claim_finished(
         &mut self,
@@ -155,7 +170,7 @@ impl FailoverCore {
         };
 
         if self.observed.is_connected() {
-            self.cancel_fence(token);
+            self.cancel_fence();
         } else if granted && would_block_peer {
             fence.expired = true;
             self.abandon_claim(token);
@@ -166,11 +181,9 @@ impl FailoverCore {
             fence.retry_due = true;
         } else if !self.observed.is_primary() {
             self.fence_refused_until = self.now + FENCE_REFUSAL_CACHE_MS;
-            self.abandon_claim(token);
-            self.answer_fence(false);
+            self.refuse_pending_fence();
         } else if refused {
-            self.answer_fence(false);
-            self.emit(CoreAction::SelfFence(RebootCause::PeerHoldsVotes));
+            self.force_demotion(ForcedDemotionCause::PeerHoldsVotes);
         } else {
             fence.retry_due = true;
         }
@@ -193,6 +206,7 @@ impl FailoverCore {
         // A tick during the claim has lowered the priority, so the peer would win the election if
         // the partition ended now.
         self.publish_serving();
+        self.restore_health_after_wait();
     }
 
     /// Answers a pending fence request as soon as a majority has granted another claim for `token`,
@@ -205,23 +219,53 @@ impl FailoverCore {
     }
 
     /// Abandons the claim and refuses the fence request, because the peer has reconnected.
-    fn cancel_fence(&mut self, token: VoteToken) {
+    fn cancel_fence(&mut self) {
         self.emit(CoreAction::Report(StatusEvent::PeerReturned));
-        self.abandon_claim(token);
-        self.answer_fence(false);
+        self.refuse_pending_fence();
+        self.restore_health_after_wait();
+    }
+
+    /// Abandons the claim and refuses the fence request, if one is pending.
+    pub(crate) fn refuse_pending_fence(&mut self) {
+        if let Some(PendingFence { token, .. }) = self.pending_fence {
+            self.abandon_claim(token);
+            self.answer_fence(false);
+        }
     }
 
     /// Handles a Primary that has no majority at its deadline. The first call releases the votes
-    /// that it has collected. The call at the next tick refuses the fence request and self-fences.
-    fn abandon_claim_then_self_fence(&mut self) {
+    /// that it has collected, which could deny its peer a quorum. Each later call polls the
+    /// witnesses, or forces a demotion if the node may not wait.
+    fn wait_for_quorum_or_step_down(&mut self) {
+        let may_wait = self.may_wait_for_quorum();
         let Some(fence) = &mut self.pending_fence else { return };
         let token = fence.token;
 
-        if fence.expired {
-            self.answer_fence(false);
-            self.emit(CoreAction::SelfFence(RebootCause::QuorumTimeout));
-        } else {
+        if !fence.expired {
             fence.expired = true;
+            self.abandon_claim(token);
+            if may_wait {
+                self.emit(CoreAction::Report(StatusEvent::WaitingForQuorum));
+            }
+        } else if !may_wait {
+            self.force_demotion(ForcedDemotionCause::QuorumTimeout);
+        } else if self.can_read_votes_urgently() {
+            self.read_votes(QueryPurpose::QuorumPoll, self.timeouts.witness);
+        }
+    }
+
+    /// Claims the votes again if a majority is available, and steps down if the peer has one.
+    /// Otherwise releases the vote `own_token`, whose witness has missed the first release.
+    pub(crate) fn on_quorum_polled(&mut self, tally: VoteTally, own_token: Option<VoteToken>) {
+        if !self.is_waiting_for_quorum() {
+            return;
+        }
+
+        if tally.granted {
+            self.begin_fence_claim();
+        } else if tally.refused {
+            self.force_demotion(ForcedDemotionCause::PeerHoldsVotes);
+        } else if let Some(token) = own_token {
             self.abandon_claim(token);
         }
     }

@@ -49,6 +49,14 @@ impl FailoverCore {
         }
     }
 
+    /// Makes a Primary healthy at once when its wait for a quorum is over, so that it is elected
+    /// before its standby, which needs two ticks.
+    pub(crate) fn restore_health_after_wait(&mut self) {
+        if self.observed.is_primary() && !self.is_paused() && self.health_problem().is_none() {
+            self.set_healthy(true);
+        }
+    }
+
     /// Sets the node's health, and passes it on to keepalived if it has changed.
     pub(crate) fn set_healthy(&mut self, healthy: bool) {
         if self.runtime.healthy != healthy {
@@ -83,6 +91,7 @@ impl FailoverCore {
 
         first_problem(&[
             (self.persistent.stay_down, HealthProblem::StoppedByOperator),
+            (self.runtime.is_demotion_forced, HealthProblem::DemotionForced),
             (has_fault, HealthProblem::FaultActive),
             (self.is_yielding(), HealthProblem::Switchover),
             (self.is_disk_rolled_back(), HealthProblem::DiskRolledBack),
@@ -163,6 +172,7 @@ impl FailoverCore {
             && self.has_right_to_serve()
             && self.are_votes_confirmed()
             && counts_as_elected
+            && !self.runtime.is_demotion_forced
     }
 
     /// Passes the result of [`Self::is_serving`] on to keepalived if it has changed.

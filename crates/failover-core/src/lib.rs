@@ -36,7 +36,7 @@ use timeouts::{STALL_THRESHOLD_MS, VIP_WITHDRAWAL_DELAY_MS};
 
 pub use applied_changes::{AppliedChanges, HistoryMismatch};
 pub use checkpoint::{Checkpoint, DiskPosition, MasterReport};
-pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEvent};
+pub use events::{FaultCause, ForcedDemotionCause, HealthProblem, RefusalReason, StatusEvent};
 pub use fault::FaultCategory;
 pub use masks::ObservationMasks;
 pub use messages::{
@@ -48,7 +48,7 @@ pub use observation::{
 };
 pub use peer::LocalDataState;
 pub use rollback::RollbackCheck;
-pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FINAL_CHECKPOINT_TIMEOUT_MS, FailoverTimeouts};
+pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FailoverTimeouts};
 pub use witness::{VoteRequest, WitnessDecision, WitnessRecord, WitnessVerdict, decide_vote};
 pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 
@@ -117,6 +117,9 @@ pub struct RuntimeState {
     pub data_state: LocalDataState,
     /// Whether the DRBD resource has been up since the boot.
     pub drbd_was_up: bool,
+    /// A forced demotion has begun and not ended. The states of the disk and the file system are
+    /// then its own work, and no failures.
+    pub is_demotion_forced: bool,
 }
 
 /// The state machine that decides whether this master serves. It does no I/O and reads no clock.
@@ -222,6 +225,8 @@ impl FailoverCore {
         self.expire_forced_votes();
 
         match event {
+            CoreEvent::Tick if self.runtime.is_demotion_forced => self.advance_forced_demotion(),
+            CoreEvent::DrbdChanged if self.runtime.is_demotion_forced => {}
             CoreEvent::Tick => self.on_tick(),
             CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => {
                 self.monitor_peer_and_take_drbd_down_if_unsafe()
@@ -263,6 +268,9 @@ impl FailoverCore {
         }
 
         self.advance_fence();
+        if self.runtime.is_demotion_forced {
+            return;
+        }
         self.save_witness_revisions();
 
         self.recover_failed_master();
@@ -313,8 +321,8 @@ impl FailoverCore {
         // This node is cut off from its peer and the witnesses. When the network returns, clients
         // must not find two masters with the virtual IP.
         let is_withdrawal_due = |lost_at| self.now >= lost_at + VIP_WITHDRAWAL_DELAY_MS;
-        let is_cut_off =
-            !self.has_right_to_serve() && self.runtime.peer_lost_at.is_some_and(is_withdrawal_due);
+        let lacks_quorum = !self.has_right_to_serve() || self.is_waiting_for_quorum();
+        let is_cut_off = lacks_quorum && self.runtime.peer_lost_at.is_some_and(is_withdrawal_due);
         if is_cut_off && self.observed.has_vip {
             return self.emit(CoreAction::RunStep(FailoverStep::RemoveVip));
         }
@@ -322,14 +330,8 @@ impl FailoverCore {
             return;
         }
 
-        let is_idle = self.job.is_none() && self.pending_fence.is_none();
-        let should_have_vip = is_idle
-            && self.is_elected()
-            && self.observed.master_listening
-            && self.has_right_to_serve()
-            && self.is_data_known_newest();
         match self.observed.role {
-            DrbdRole::Primary if should_have_vip && !self.observed.has_vip => {
+            DrbdRole::Primary if self.should_have_vip() && !self.observed.has_vip => {
                 self.emit(CoreAction::RunStep(FailoverStep::AddVip))
             }
             // A node with the volume mounted is Primary, even if DRBD's state could not be read.
@@ -339,6 +341,19 @@ impl FailoverCore {
             }
             _ => {}
         }
+    }
+
+    /// Returns whether this Primary serves, or would serve if it had the virtual IP.
+    pub fn should_have_vip(&self) -> bool {
+        let is_idle = self.job.is_none() && self.pending_fence.is_none();
+
+        is_idle
+            && !self.runtime.is_demotion_forced
+            && (self.is_elected() || self.is_in_reelection_grace())
+            && self.observed.is_primary()
+            && self.observed.master_listening
+            && self.has_right_to_serve()
+            && self.is_data_known_newest()
     }
 
     /// Returns whether keepalived has elected this node.

@@ -2,7 +2,7 @@
 //! come out.
 
 use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
-use crate::events::{RebootCause, StatusEvent};
+use crate::events::StatusEvent;
 use crate::observation::{Millis, StandAloneCause};
 use crate::witness_set::VoteToken;
 
@@ -48,6 +48,9 @@ pub enum FailoverStep {
     /// Makes the DRBD resource Secondary.
     DemoteDrbd,
     // Steps that belong to no sequence.
+    /// Removes the virtual IP, kills mfsmaster, drops the writes that DRBD has suspended, unmounts
+    /// the volume and takes DRBD down. It can be repeated after an interruption.
+    ForceDemote,
     /// Brings the DRBD resource up, so that it connects to its peer.
     DrbdUp,
     /// Takes the DRBD resource down, which disconnects it from its peer.
@@ -279,7 +282,8 @@ pub enum CoreAction {
     AnswerFence(bool),
     /// Runs a step. The caller reports its end with [`CoreEvent::StepFinished`].
     RunStep(FailoverStep),
-    SelfFence(RebootCause),
+    /// Reboots the machine at once, because it cannot release the volume.
+    SelfFence,
     /// Sets the result of keepalived's health check.
     SetHealthy(bool),
     /// Sets whether this node serves. A node that serves has a higher VRRP priority than any node

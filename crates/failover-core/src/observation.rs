@@ -102,6 +102,15 @@ impl NodeObservation {
         self.is_in_sync() && self.peer_role == DrbdRole::Primary
     }
 
+    /// Returns whether DRBD holds back all writes, because this Primary has lost a peer that may be
+    /// up to date.
+    pub fn are_writes_suspended(&self) -> bool {
+        self.is_primary()
+            && !self.is_connected()
+            && self.disk == DrbdDiskState::UpToDate
+            && self.peer_disk == DrbdDiskState::Unknown
+    }
+
     /// Returns whether DRBD is up and has its disk.
     pub fn has_attached_disk(&self) -> bool {
         self.role != DrbdRole::Unknown && self.disk != DrbdDiskState::Diskless

@@ -40,6 +40,14 @@ impl FailoverCore {
         let not_paused = require(!self.has_pause_timer(now), RefusalReason::Paused);
 
         match command {
+            OperatorCommand::SeizeVotes
+            | OperatorCommand::ForceWithoutWitnesses
+            | OperatorCommand::AcceptDataLoss
+            | OperatorCommand::RestartMaster
+                if self.runtime.is_demotion_forced =>
+            {
+                Err(RefusalReason::Busy)
+            }
             OperatorCommand::BeginSwitchover(_) => {
                 primary.and(in_sync).and(not_paused)?;
                 require(self.job.is_none() && !self.externally_controlled, RefusalReason::Busy)?;

@@ -121,7 +121,7 @@ impl FailoverCore {
     fn check_peer_votes(&mut self) {
         let awaits_release =
             self.runtime.peer_may_hold_votes && self.observed.role == DrbdRole::Secondary;
-        if awaits_release && self.can_check_peer_votes() {
+        if awaits_release && self.can_read_votes_urgently() {
             self.read_votes(QueryPurpose::PeerVotesCheck, PEER_VOTES_CHECK_TIMEOUT_MS);
         }
     }

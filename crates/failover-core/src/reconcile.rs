@@ -2,6 +2,7 @@
 //! point is [`FailoverCore::reconcile`].
 
 mod demotion;
+mod forced_demotion;
 mod promotion;
 
 use crate::FailoverCore;
@@ -18,6 +19,8 @@ pub(crate) enum RoleJob {
     Promote { step: FailoverStep, started: bool },
     /// A demotion.
     Demote(FailoverStep),
+    /// The demotion of a Primary whose writes are suspended.
+    ForcedDemotion,
     /// A requested restart of mfsmaster alone.
     Restart(FailoverStep),
 }
@@ -32,7 +35,8 @@ pub(crate) enum LostElection {
     /// The witnesses are being asked whether this node still holds the votes.
     ConfirmingVotes,
     /// This node keeps serving until the given time, because it may be elected again. This grace is
-    /// granted only once; winning an election resets it.
+    /// granted only once, but does not run out while the node waits for a quorum. Winning an
+    /// election resets it.
     ServingUntil(Millis),
 }
 
@@ -88,7 +92,7 @@ impl FailoverCore {
     /// Starts the promotion or demotion that the requested role calls for. Does nothing while a job
     /// is in progress or failover is paused.
     pub(crate) fn reconcile(&mut self) {
-        if self.job.is_some() || self.is_paused() {
+        if self.job.is_some() || self.runtime.is_demotion_forced || self.is_paused() {
             return;
         }
         if self.persistent.stay_down {
@@ -127,6 +131,9 @@ impl FailoverCore {
             }
             Some(RoleJob::Demote(current)) if current == step => {
                 self.advance_demotion_or_self_fence(step, succeeded)
+            }
+            Some(RoleJob::ForcedDemotion) if step == FailoverStep::ForceDemote => {
+                self.finish_forced_demotion_or_self_fence(succeeded)
             }
             Some(RoleJob::Restart(current)) if current == step => {
                 self.on_restart_step_finished(step, succeeded)

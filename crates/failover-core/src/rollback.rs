@@ -71,8 +71,8 @@ pub(crate) struct CheckpointTracker {
     peer_replicated_position: DiskPosition,
     candidate: Option<CheckpointCandidate>,
     next_up_attempt_at: Millis,
-    /// Whether a repair has succeeded, and DRBD has not been brought up since.
-    is_up_due_after_repair: bool,
+    /// Whether a repair or a forced demotion has left DRBD down, and it is to come up again.
+    is_up_scheduled: bool,
     /// While a repair step is running: the offset that both masters will have in common after it.
     pending_repair: Option<u64>,
     /// The highest epoch of the set of witnesses that anybody has stored for this node.
@@ -107,13 +107,21 @@ impl FailoverCore {
             && self.runtime.rollback_check.trusted_position.is_none()
     }
 
+    /// Lets DRBD come up again after the core itself has needed it down.
+    pub(crate) fn schedule_drbd_up(&mut self) {
+        self.runtime.drbd_was_up = false;
+        self.checkpoints.candidate = None;
+        self.checkpoints.next_up_attempt_at = 0;
+        self.checkpoints.is_up_scheduled = true;
+    }
+
     /// Brings DRBD up after a boot, once the rollback check has passed or the wait for it is over.
     /// A rolled-back disk stays down.
     ///
     /// Does nothing if the resource has been up since the boot, because somebody then took it down
-    /// on purpose. During a pause, it acts only to complete a repair.
+    /// on purpose. During a pause, it acts only after [`Self::schedule_drbd_up`].
     pub(crate) fn bring_drbd_up(&mut self) {
-        if self.is_paused() && !self.checkpoints.is_up_due_after_repair {
+        if self.is_paused() && !self.checkpoints.is_up_scheduled {
             return;
         }
 
@@ -127,7 +135,7 @@ impl FailoverCore {
 
         if may_come_up && is_due {
             self.checkpoints.next_up_attempt_at = self.now + DRBD_UP_RETRY_INTERVAL_MS;
-            self.checkpoints.is_up_due_after_repair = false;
+            self.checkpoints.is_up_scheduled = false;
             self.emit(CoreAction::RunStep(FailoverStep::DrbdUp));
         }
     }

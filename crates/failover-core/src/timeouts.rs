@@ -12,9 +12,12 @@ pub struct FailoverTimeouts {
     pub promote: Millis,
     /// How long mfsmaster may take to stop.
     pub stop: Millis,
-    /// How long a Primary whose I/O is frozen tries to get the votes before it self-fences. Its
-    /// clients wait meanwhile.
+    /// How long a Primary whose writes are suspended claims the votes. Its clients wait meanwhile.
     pub fence: Millis,
+    /// Whether such a Primary then waits for a quorum without a limit, instead of stepping down.
+    pub waits_for_quorum: bool,
+    /// How long DRBD and keepalived tolerate a silent peer.
+    pub tolerated_silence: Millis,
     /// How long the standby waits after the loss of its peer before it claims the votes, so that
     /// the active master claims them first.
     pub head_start: Millis,
@@ -32,6 +35,8 @@ impl Default for FailoverTimeouts {
             promote: 30_000,
             stop: 45_000,
             fence: 10_000,
+            waits_for_quorum: true,
+            tolerated_silence: 1_000,
             head_start: 500,
             election,
             witness: 8_000,
@@ -56,6 +61,25 @@ impl FailoverTimeouts {
     pub(crate) fn extended_fence_timeout(&self) -> Millis {
         2 * self.fence
     }
+
+    /// Returns how long a position waits before it becomes a checkpoint. DRBD notices a lost peer
+    /// within this time, even if data that were in flight restart its ping timer once.
+    pub(crate) fn candidate_delay(&self) -> Millis {
+        2 * self.tolerated_silence + PEER_LOSS_SLACK_MS
+    }
+
+    /// Returns how long the masters must stay in sync after a witness was seen abstaining. DRBD
+    /// notices a lost peer sooner, so they really were in sync after the witness lost its state,
+    /// and any vote that it has forgotten is not needed.
+    pub(crate) fn in_sync_proof(&self) -> Millis {
+        self.candidate_delay() + IN_SYNC_PROOF_SLACK_MS
+    }
+
+    /// Returns how long a shutdown waits for its checkpoint at most. An earlier checkpoint may have
+    /// to be completed first.
+    pub fn final_checkpoint_timeout(&self) -> Millis {
+        2 * self.candidate_delay() + FINAL_CHECKPOINT_SLACK_MS
+    }
 }
 
 // Ticks and elections
@@ -79,7 +103,7 @@ pub(crate) const PEER_SAVE_GRACE_MS: Millis = 20_000;
 /// How long the witnesses may take to confirm the votes of a master that has lost an election.
 pub(crate) const LOST_ELECTION_CLAIM_TIMEOUT_MS: Millis = 2_000;
 /// How long after the loss of its peer a node without the right to serve removes the virtual IP.
-pub(crate) const VIP_WITHDRAWAL_DELAY_MS: Millis = 3_000;
+pub(crate) const VIP_WITHDRAWAL_DELAY_MS: Millis = 1_000;
 /// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one
 /// promotion, and one refusal answers all of those calls.
 pub(crate) const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
@@ -148,10 +172,8 @@ pub(crate) const VOTE_REFRESH_INTERVAL_MS: Millis = 30_000;
 pub(crate) const NEWEST_DATA_CLAIM_INTERVAL_MS: Millis = 5_000;
 /// How long the witnesses may take to tell a standby whether its peer still holds the votes.
 pub(crate) const PEER_VOTES_CHECK_TIMEOUT_MS: Millis = 2_000;
-/// How long the masters must stay in sync after a witness was seen abstaining. DRBD notices a lost
-/// peer sooner, so they really were in sync after the witness lost its state, and any vote that it
-/// has forgotten is not needed.
-pub(crate) const IN_SYNC_PROOF_MS: Millis = 5_000;
+/// The time by which [`FailoverTimeouts::in_sync_proof`] exceeds the detection of a lost peer.
+const IN_SYNC_PROOF_SLACK_MS: Millis = 1_000;
 /// The shortest time between two writes of the persistent state for new revisions alone.
 pub(crate) const REVISION_SAVE_INTERVAL_MS: Millis = 10_000;
 
@@ -182,12 +204,11 @@ pub(crate) const CHECKPOINT_RETRY_INTERVAL_MS: Millis = 5_000;
 /// How soon an unanswered report is repeated while the masters are in sync. A peer of an older
 /// release never answers.
 pub(crate) const IN_SYNC_REPORT_INTERVAL_MS: Millis = 13_000;
-/// How long a position waits before it becomes a checkpoint. DRBD notices a lost peer within this
-/// time.
-pub(crate) const CANDIDATE_DELAY_MS: Millis = 4_000;
+/// The time until DRBD's next ping, and until the core observes its failure.
+const PEER_LOSS_SLACK_MS: Millis = 2_000;
 /// How long the peer and the witnesses may take to answer the report of a checkpoint.
 pub(crate) const REPORT_TIMEOUT_MS: Millis = 3_000;
-/// How long a shutdown waits for its checkpoint at most.
-pub const FINAL_CHECKPOINT_TIMEOUT_MS: Millis = 15_000;
+/// The time that a shutdown allows for reading, saving and reporting its checkpoint.
+const FINAL_CHECKPOINT_SLACK_MS: Millis = 7_000;
 /// The time between two attempts to bring DRBD up.
 pub(crate) const DRBD_UP_RETRY_INTERVAL_MS: Millis = 30_000;

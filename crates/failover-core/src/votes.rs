@@ -33,6 +33,8 @@ pub(crate) enum QueryPurpose {
     LostElection,
     /// Checks whether a majority answers.
     QuorumCheck,
+    /// Checks whether a Primary that waits for a quorum could win one now.
+    QuorumPoll,
     /// Repeats the claim of the held votes, so that a witness that was unreachable learns of them
     /// too.
     RefreshVotes,
@@ -84,7 +86,8 @@ impl PendingQuery {
         match reply {
             WitnessReply::Silent | WitnessReply::Abstained { .. } => self.silent |= witness_bit,
             WitnessReply::Answered { granted, own_token, held_by_other, .. } => {
-                if granted {
+                let is_unavailable = self.purpose == QueryPurpose::QuorumPoll && held_by_other;
+                if granted && !is_unavailable {
                     self.granted_by |= witness_bit;
                 } else {
                     self.refused_by |= witness_bit;
@@ -258,10 +261,9 @@ impl FailoverCore {
         self.votes.queries.iter().any(|query| query.purpose != QueryPurpose::Fence)
     }
 
-    /// Returns whether no pending query has to precede the check of the peer's votes. A standby is
-    /// unhealthy until that check, so it does not wait for a silent witness to confirm the release
-    /// of its own votes.
-    pub(crate) fn can_check_peer_votes(&self) -> bool {
+    /// Returns whether no pending query has to precede a read of the votes without which this node
+    /// cannot serve. Such a read does not wait for a silent witness to confirm a release.
+    pub(crate) fn can_read_votes_urgently(&self) -> bool {
         self.votes
             .queries
             .iter()

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::FailoverCore;
 use crate::messages::{CoreAction, RequestContext, WitnessReply};
 use crate::observation::Millis;
-use crate::timeouts::{IN_SYNC_PROOF_MS, REVISION_SAVE_INTERVAL_MS};
+use crate::timeouts::REVISION_SAVE_INTERVAL_MS;
 use crate::votes::QueryPurpose;
 
 /// A witness that abstains.
@@ -84,7 +84,7 @@ impl FailoverCore {
         match purpose {
             QueryPurpose::Cleanup => {
                 let Some(in_sync_since) = self.witness_memory.in_sync_since else { return false };
-                self.now >= in_sync_since.max(abstention.since) + IN_SYNC_PROOF_MS
+                self.now >= in_sync_since.max(abstention.since) + self.timeouts.in_sync_proof()
             }
             QueryPurpose::RefreshVotes => {
                 self.runtime.rollback_check.confirmed

@@ -24,7 +24,7 @@ use crate::{files, log_message, subprocess};
 /// written, and on the volume.
 const RECORD_FILE: &str = "corruption";
 /// The file in `/run/mfs-ha` with the sequence number of the last report in this boot's kernel log
-/// that a repair has dealt with.
+/// that a repair has dealt with, or that a forced demotion has caused.
 const REPAIRED_UP_TO_FILE: &str = "corruption-repaired";
 /// The file in `/run/mfs-ha` with the time of the last alert.
 const LAST_ALERT_FILE: &str = "corruption-alerted";
@@ -242,6 +242,19 @@ fn alert_when_due(settings: &HaSettings) {
     }
 }
 
+/// Makes sure that no report which is in the kernel log by now leads to a record.
+///
+/// # Errors
+/// The file that cannot be written.
+pub fn disregard_logged_reports(settings: &HaSettings) -> Result<(), String> {
+    let last = KernelLog::open(settings).ok().and_then(|mut log| log.read_reports(settings).pop());
+    let Some(last) = last else { return Ok(()) };
+
+    let path = settings.run_dir.join(REPAIRED_UP_TO_FILE);
+    files::write_atomically(&path, &last.sequence.to_string())
+        .map_err(|error| format!("{}: {error}", path.display()))
+}
+
 /// Removes this node's record after a repair, and disregards the reports that are in its kernel log
 /// by now.
 ///
@@ -249,13 +262,8 @@ fn alert_when_due(settings: &HaSettings) {
 /// The file that cannot be written or removed.
 pub fn clear_local_record(settings: &HaSettings) -> Result<(), String> {
     let failed = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
-    if let Some(last) =
-        KernelLog::open(settings).ok().and_then(|mut log| log.read_reports(settings).pop())
-    {
-        let path = settings.run_dir.join(REPAIRED_UP_TO_FILE);
-        files::write_atomically(&path, &last.sequence.to_string())
-            .map_err(|error| failed(&path, error))?;
-    }
+    disregard_logged_reports(settings)?;
+
     let mut paths =
         local_record_paths(settings).into_iter().chain([settings.run_dir.join(LAST_ALERT_FILE)]);
     paths.try_for_each(|path| remove_durably(&path).map_err(|error| failed(&path, error)))

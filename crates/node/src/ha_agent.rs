@@ -10,6 +10,7 @@ mod checkpoint_failures;
 mod checkpoints;
 mod commands;
 mod control_socket;
+mod core_lock;
 mod crash_verification;
 mod observe;
 mod operator_commands;
@@ -44,7 +45,7 @@ use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::AgentMonitors;
 use crate::settings::HaSettings;
-use crate::state_files::StateFiles;
+use crate::state_files::{QUORUM_WAIT_MARKER, StateFiles};
 use crate::steps::StepError;
 use crate::supervision::AgentSupervision;
 use crate::supervision::lease::HealthLease;
@@ -214,6 +215,11 @@ impl HaAgent {
         // the volume.
         if self.core.externally_controlled {
             readers::interrupt_all_readers();
+        }
+
+        let serves_again = self.observed.has_vip && !self.observed.are_writes_suspended();
+        if serves_again || !self.observed.mounted {
+            self.files.update_value(QUORUM_WAIT_MARKER, None);
         }
 
         self.save_standalone_cause();

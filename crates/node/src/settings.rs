@@ -66,6 +66,11 @@ pub struct HaSettings {
     pub settle_time: u64,
     /// The standby claims the votes this many hundredths of a second later than the active node.
     pub fence_handicap_centis: u64,
+    /// Whether a Primary still waits for a quorum after `fence_timeout`. The settings of older
+    /// releases lack the key, and do not allow it.
+    pub waits_for_quorum: bool,
+    /// How long DRBD and keepalived are configured to tolerate a silent peer.
+    pub tolerated_silence_ms: u64,
     pub self_fence: bool,
     /// The seconds for which the node's health stays valid without a renewal by the agent.
     pub lease_time: u64,
@@ -174,6 +179,8 @@ impl HaSettings {
             loading_timeout: number("LOADING_WAIT", "120")?,
             settle_time: number("SETTLE", "8")?,
             fence_handicap_centis: number("FENCE_HANDICAP_CENTIS", "50")?,
+            waits_for_quorum: value_or("WAIT_FOR_QUORUM", "no") == "yes",
+            tolerated_silence_ms: number("TOLERATED_SILENCE_MS", "1000")?,
             self_fence: value_or("SELF_FENCE", "yes") == "yes",
             lease_time: number("LEASE", "30")?,
             watchdog_device: value_of("WATCHDOG").map(PathBuf::from),
@@ -238,6 +245,8 @@ pub fn core_timeouts(settings: &HaSettings) -> FailoverTimeouts {
         promote: settings.promote_timeout * 1000,
         stop: settings.stop_timeout * 1000,
         fence: settings.fence_timeout * 1000,
+        waits_for_quorum: settings.waits_for_quorum,
+        tolerated_silence: settings.tolerated_silence_ms,
         head_start: settings.fence_handicap_centis * 10,
         election: settings.settle_time * 1000,
         witness: settings.witness_timeout * 1000,

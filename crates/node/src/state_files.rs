@@ -28,6 +28,12 @@ use crate::disk_worker::DiskWorker;
 use crate::log_message;
 use crate::settings::HaSettings;
 
+/// The marker in the run directory that exists during a forced demotion.
+pub const FORCED_DEMOTION_MARKER: &str = "stepping-down";
+/// The marker in the run directory that exists from the start of a wait for a quorum until the node
+/// has its virtual IP again, or is demoted.
+pub const QUORUM_WAIT_MARKER: &str = "quorum-wait";
+
 /// The state files that survive a reboot. While the disk does not accept one, it is kept under
 /// `run` instead.
 const PERSISTENT_STATE_FILES: [&str; 6] =

@@ -9,6 +9,7 @@ mod client_hold;
 mod context;
 mod deadline;
 mod error;
+mod forced_demotion;
 mod lock;
 mod manual;
 mod master_start;
@@ -66,7 +67,8 @@ impl RoleChangeDirection {
             FailoverStep::StopMaster
             | FailoverStep::RemoveVip
             | FailoverStep::UnmountVolume
-            | FailoverStep::DemoteDrbd => Some(Self::Demotion),
+            | FailoverStep::DemoteDrbd
+            | FailoverStep::ForceDemote => Some(Self::Demotion),
             FailoverStep::DrbdUp
             | FailoverStep::DrbdDown
             | FailoverStep::KillMaster
@@ -95,7 +97,7 @@ impl RoleChangeTimeline {
         in_place: bool,
         settings: &Arc<HaSettings>,
     ) -> impl FnOnce() -> Result<(), StepError> + use<> {
-        if step == FailoverStep::StopMaster {
+        if matches!(step, FailoverStep::StopMaster | FailoverStep::ForceDemote) {
             STOP_COUNT.fetch_add(1, Ordering::Relaxed);
         }
         let direction = RoleChangeDirection::of_step(step).filter(|_| !in_place);
@@ -120,8 +122,10 @@ impl RoleChangeTimeline {
     pub fn on_step_finished(&mut self, step: FailoverStep, succeeded: bool, _: &HaSettings) {
         // Becoming Primary is retried for a while. An aborted start ends only after the demotion
         // has begun, and must not end its timeline.
-        let is_last = matches!(step, FailoverStep::StartMaster | FailoverStep::DemoteDrbd)
-            || (!succeeded && step != FailoverStep::PromoteDrbd);
+        let is_last = matches!(
+            step,
+            FailoverStep::StartMaster | FailoverStep::DemoteDrbd | FailoverStep::ForceDemote
+        ) || (!succeeded && step != FailoverStep::PromoteDrbd);
         if is_last && self.started_at(RoleChangeDirection::of_step(step)).is_some() {
             self.current = None;
         }
@@ -190,6 +194,8 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
         FailoverStep::KillMaster | FailoverStep::RemoveVip | FailoverStep::RestartKeepalived => {
             None
         }
+        // This step takes the lock itself, after it has unblocked its holder.
+        FailoverStep::ForceDemote => None,
         // Replication must not wait for an mfsmaster that loads for minutes, nor a failover for a
         // `drbdadm` that hangs.
         FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => {
@@ -249,6 +255,7 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
         FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => {
             replication::bring_resource_up(context)
         }
+        FailoverStep::ForceDemote => forced_demotion::force_demotion(context),
         FailoverStep::DrbdDown => context.run_drbdadm(DRBD_DOWN_TIMEOUT_SECS, "down"),
         FailoverStep::FullResync => rollback::discard_disk(context),
         FailoverStep::KeepRolledBackDisk => rollback::keep_disk(context),

@@ -23,6 +23,7 @@ use drbd_state::{DrbdDataState, DrbdResourceRole};
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, find_mount_source};
 use crate::settings::HaSettings;
+use crate::state_files::QUORUM_WAIT_MARKER;
 use crate::subprocess::run_with_timeout;
 use crate::{exit_code_for, files, log_failure, log_message, signals};
 
@@ -71,6 +72,9 @@ pub fn with_data_directory<T>(
                 "{source} is mounted on {}, not {}",
                 settings.mount_point, settings.device
             ));
+        }
+        if settings.run_dir.join(QUORUM_WAIT_MARKER).exists() {
+            return Err("this master waits for a quorum, and its volume is suspended".to_owned());
         }
         return reader(&settings.data_path, "the mounted volume");
     }

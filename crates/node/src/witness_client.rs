@@ -265,8 +265,7 @@ fn exchange_messages_if_needed(
     token: &str,
 ) -> Option<ResponseFields> {
     let deadline = Instant::now() + timeout;
-    let mut channel =
-        LineChannel::new(TcpStream::connect_timeout(&address, timeout).ok()?, deadline)?;
+    let mut channel = LineChannel::new(connect_before(address, deadline)?, deadline)?;
     let nonce = channel.receive().filter(|_| is_still_needed())?;
     let WitnessRequest { resource, node, secret, context, .. } = request;
     let context = context.filter(|_| nonce.starts_with(EXTENDED_NONCE_PREFIX));
@@ -293,6 +292,20 @@ fn exchange_messages_if_needed(
         revision,
         known_report,
     })
+}
+
+/// Connects to a witness. An attempt without an answer starts over after two seconds, because TCP's
+/// own backoff would notice the end of a network outage late.
+fn connect_before(address: SocketAddr, deadline: Instant) -> Option<TcpStream> {
+    const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+
+    loop {
+        let remaining = deadline.checked_duration_since(Instant::now())?;
+        match TcpStream::connect_timeout(&address, remaining.min(ATTEMPT_TIMEOUT)) {
+            Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {}
+            result => return result.ok(),
+        }
+    }
 }
 
 /// Returns the protocol's verb for a verb of the failover core. Those that real witnesses do not

@@ -88,7 +88,8 @@ fn wait_for_failover(
     direction: SwitchoverDirection,
     before: &ClusterSnapshot,
 ) -> (SwitchoverStatus, String, Vec<CheckResult>) {
-    let timeout = direction.cluster.ha.promote_wait + RECONNECT_TIMEOUT;
+    let ha = &direction.cluster.ha;
+    let timeout = 2 * ha.extra_tolerance() + ha.promote_wait + RECONNECT_TIMEOUT;
     let checks = wait_for_checks(operation, direction, before, &FAILOVER_CHECKS, timeout);
     if checks.iter().all(|c| c.passed) {
         return (SwitchoverStatus::Done, String::new(), checks);

@@ -79,7 +79,8 @@ impl FailoverCore {
 
     /// Sends the periodic query of a node without its peer, if it is due.
     pub(super) fn check_quorum_or_refresh_votes(&mut self) {
-        if self.now < self.peer.next_quorum_check_at || self.has_pending_query() {
+        let is_busy = self.has_pending_query() || self.is_waiting_for_quorum();
+        if self.now < self.peer.next_quorum_check_at || is_busy {
             return;
         }
         self.peer.next_quorum_check_at = self.now + QUORUM_CHECK_INTERVAL_MS;

@@ -2,6 +2,7 @@
 //! [`FailoverCore::reconnect_drbd_if_standalone`].
 
 use crate::FailoverCore;
+use crate::events::ForcedDemotionCause;
 use crate::messages::{CoreAction, FailoverStep};
 use crate::observation::{DrbdLinkState, Millis, StandAloneCause};
 use crate::timeouts::{
@@ -26,7 +27,8 @@ impl FailoverCore {
     /// safe because DRBD's handshake decides, and discards no changes of either master.
     ///
     /// The cause is requested anew before each attempt, because an operator may have disconnected
-    /// the resource since the last one.
+    /// the resource since the last one. A Primary that was refused while it waits for a quorum
+    /// steps down instead.
     pub(super) fn reconnect_drbd_if_standalone(&mut self) {
         if self.observed.link != DrbdLinkState::StandAlone {
             self.peer.reconnect_attempts.get_or_insert(0);
@@ -42,7 +44,9 @@ impl FailoverCore {
 
         if let Some(cause) = self.peer.standalone_query.and_then(|query| query.cause) {
             self.peer.standalone_query = None;
-            if self.should_reconnect(cause) {
+            if cause == StandAloneCause::Refused && self.is_waiting_for_quorum() {
+                self.force_demotion(ForcedDemotionCause::ConnectionRefused);
+            } else if self.should_reconnect(cause) {
                 self.reconnect_drbd();
             }
             return;

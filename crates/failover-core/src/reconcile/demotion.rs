@@ -3,15 +3,15 @@
 
 use super::{LostElection, RoleJob, next_step};
 use crate::FailoverCore;
-use crate::events::{RebootCause, StatusEvent};
+use crate::events::{ForcedDemotionCause, HealthProblem, StatusEvent};
 use crate::messages::{CoreAction, FailoverStep, RequestedRole};
 use crate::observation::DrbdDiskState;
 use crate::timeouts::LOST_ELECTION_CLAIM_TIMEOUT_MS;
 use crate::votes::{AT_ONCE, QueryPurpose};
 
 impl FailoverCore {
-    /// Starts a demotion, unless the node is passive already. Kills mfsmaster first if a fence
-    /// request is pending.
+    /// Starts a demotion, unless the node is passive already. It is forced if the node's writes
+    /// wait for the answer to a fence request.
     pub(super) fn begin_demotion(&mut self) {
         let observed = self.observed;
         let is_passive = !observed.is_primary() && !observed.mounted && !observed.master_running;
@@ -19,10 +19,8 @@ impl FailoverCore {
             return;
         }
 
-        if self.pending_fence.is_some() {
-            // The writes that DRBD holds back must not be acknowledged when the peer reconnects,
-            // because the peer may have served meanwhile.
-            self.emit(CoreAction::RunStep(FailoverStep::KillMaster));
+        if self.pending_fence.is_some() && observed.is_primary() && !observed.is_connected() {
+            return self.force_demotion(ForcedDemotionCause::DemotionBlocked);
         }
 
         self.job = Some(RoleJob::Demote(FailoverStep::StopMaster));
@@ -32,9 +30,12 @@ impl FailoverCore {
     /// Continues or completes a demotion after one of its steps, or self-fences if the step failed.
     /// A node that is left without a disk may take DRBD down.
     pub(super) fn advance_demotion_or_self_fence(&mut self, step: FailoverStep, succeeded: bool) {
+        if !succeeded && self.observed.are_writes_suspended() {
+            return self.force_demotion(ForcedDemotionCause::DemotionBlocked);
+        }
         if !succeeded {
             // This node must not block the promotion of its peer.
-            return self.emit(CoreAction::SelfFence(RebootCause::DemotionFailed));
+            return self.emit(CoreAction::SelfFence);
         }
 
         if step != FailoverStep::DemoteDrbd {
@@ -55,9 +56,13 @@ impl FailoverCore {
 
     /// Forgets a demotion that is in progress, so that the next tick starts it from its beginning.
     pub(crate) fn abandon_demotion(&mut self) {
-        if matches!(self.job, Some(RoleJob::Demote(_))) {
+        if self.is_demoting() {
             self.job = None;
         }
+    }
+
+    pub(crate) fn is_demoting(&self) -> bool {
+        matches!(self.job, Some(RoleJob::Demote(_) | RoleJob::ForcedDemotion))
     }
 
     /// Demotes a node that keepalived does not elect, unless it keeps serving for a switchover or
@@ -85,6 +90,9 @@ impl FailoverCore {
         // An mfsmaster that was started by hand is visible only by its listening port.
         let has_master = observed.master_running || observed.master_listening;
         let serves_alone = observed.is_primary() && !observed.is_connected() && has_master;
+        if observed.are_writes_suspended() {
+            return self.defer_demotion_while_suspended(has_master);
+        }
         if self.lost_election != LostElection::NotLost || !serves_alone {
             return;
         }
@@ -105,6 +113,19 @@ impl FailoverCore {
                 AT_ONCE,
                 LOST_ELECTION_CLAIM_TIMEOUT_MS,
             );
+        }
+    }
+
+    /// Renews the grace of a Primary that lacks nothing but a quorum, and ends that of any other.
+    /// It cannot write meanwhile, so the votes decide and not the election.
+    fn defer_demotion_while_suspended(&mut self, has_master: bool) {
+        // An HA agent that has just started has not received DRBD's fence request yet.
+        let expects_decision =
+            self.pending_fence.is_some() || self.lost_election == LostElection::NotLost;
+        let is_sound = matches!(self.health_problem(), None | Some(HealthProblem::NoQuorum));
+
+        if expects_decision {
+            self.start_reelection_grace(has_master && is_sound);
         }
     }
 

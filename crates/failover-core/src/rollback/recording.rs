@@ -5,9 +5,7 @@ use crate::FailoverCore;
 use crate::checkpoint::{Checkpoint, DiskPosition};
 use crate::messages::CoreAction;
 use crate::observation::{DrbdDiskState, DrbdRole, Millis};
-use crate::timeouts::{
-    CANDIDATE_DELAY_MS, CHECKPOINT_READ_INTERVAL_MS, CHECKPOINT_RETRY_INTERVAL_MS,
-};
+use crate::timeouts::{CHECKPOINT_READ_INTERVAL_MS, CHECKPOINT_RETRY_INTERVAL_MS};
 
 /// A position that has been read, and becomes a checkpoint if the connection to the peer stays as
 /// it is for a while. A write that was in flight when the peer was lost may be discarded by the
@@ -94,7 +92,7 @@ impl FailoverCore {
             position: if is_usable { position } else { None },
             was_connected: at_start.is_connected(),
             was_in_sync: self.observed.is_in_sync(),
-            due_at: self.now + CANDIDATE_DELAY_MS,
+            due_at: self.now + self.timeouts.candidate_delay(),
         });
     }
 

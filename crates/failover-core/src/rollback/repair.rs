@@ -98,9 +98,7 @@ impl FailoverCore {
         check.trusted_position = Some(DiskPosition::default());
         check.was_primary_unconfirmed = false;
 
-        self.runtime.drbd_was_up = false;
-        self.checkpoints.next_up_attempt_at = 0;
-        self.checkpoints.is_up_due_after_repair = true;
+        self.schedule_drbd_up();
         self.emit(CoreAction::PersistState);
     }
 

@@ -58,6 +58,7 @@ impl FailoverCore {
             QueryPurpose::Fence
             | QueryPurpose::NewestData
             | QueryPurpose::Promotion
+            | QueryPurpose::QuorumPoll
             | QueryPurpose::LostElection => tally.granted || tally.refused,
             // A node that holds the votes needs a majority that still votes for it.
             QueryPurpose::QuorumCheck if self.holds_votes() => {
@@ -101,6 +102,7 @@ impl FailoverCore {
             QueryPurpose::Promotion => self.on_promotion_claim_finished(granted, refused),
             QueryPurpose::LostElection => self.on_lost_election_claim_finished(granted),
             QueryPurpose::QuorumCheck => self.runtime.last_quorum_check = Some((self.now, quorate)),
+            QueryPurpose::QuorumPoll => self.on_quorum_polled(tally, query.own_token),
             QueryPurpose::PeerVotesCheck => {
                 self.runtime.peer_may_hold_votes =
                     query.witnesses.tally(query.held_by_other, 0, false).granted

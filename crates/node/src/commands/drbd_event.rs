@@ -7,6 +7,7 @@ use crate::machine::LocalMachine;
 use crate::machine::drbd::DrbdResourceState;
 use crate::monitors::transitions::SPLIT_BRAIN_ALERT_FILE;
 use crate::settings::HaSettings;
+use crate::state_files::FORCED_DEMOTION_MARKER;
 use crate::{files, log_message};
 
 /// Runs `drbd-event HANDLER`, which logs the event with DRBD's current state and raises a critical
@@ -22,6 +23,10 @@ pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandRes
         }
         "initial-split-brain" => "DRBD sees a split brain",
         "pri-lost-after-sb" => "after a split brain the other side was chosen, not this primary",
+        // A forced demotion detaches the disk on purpose.
+        "pri-on-incon-degr" if settings.run_dir.join(FORCED_DEMOTION_MARKER).exists() => {
+            return Ok(());
+        }
         "pri-on-incon-degr" => {
             "this primary has no valid data: its disk is inconsistent and the peer is away"
         }

@@ -184,9 +184,13 @@ impl Prediction {
 
         match (self.outcome, self.stopped_unit) {
             (_, Some(stopped)) if !self.is_primary => format!("NOT {verb}: {stopped}"),
-            (PeerLossOutcome::Reboots(cause), _) => {
+            (PeerLossOutcome::WaitsForQuorum, _) => format!(
+                "NOT {verb}, and would wait for a quorum: {}",
+                quorum_obstacle.as_deref().unwrap_or("too few witnesses would agree")
+            ),
+            (PeerLossOutcome::StepsDown(cause), _) => {
                 format!(
-                    "NOT {verb}, and would reboot: {}",
+                    "NOT {verb}, and would step down: {}",
                     quorum_obstacle.as_deref().unwrap_or(cause.message())
                 )
             }

@@ -169,7 +169,7 @@ impl HaAgent {
                 self.on_fence_answered(may_continue);
             }
             CoreAction::RunStep(step) => self.start_step(step),
-            CoreAction::SelfFence(cause) => self.self_fence(cause),
+            CoreAction::SelfFence => self.self_fence(),
             CoreAction::SetHealthy(healthy) => {
                 self.files.write_value("health", if healthy { "0" } else { "1" })
             }

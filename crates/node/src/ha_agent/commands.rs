@@ -15,7 +15,7 @@ use failover_core::{DrbdRole, RequestedRole};
 use super::control_socket::{
     self, ControlRequest, ControlRequestError, ControlResponse, RollbackRequest,
 };
-use super::{AgentMode, HaAgent, OperatorRequest, startup};
+use super::{AgentMode, HaAgent, OperatorRequest, core_lock, startup};
 use crate::command_line::AgentCommand;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
@@ -39,6 +39,8 @@ const SILENCE_TIMEOUT_SECS: u32 = 30;
 const CONNECT_ATTEMPTS: u32 = 250;
 const FENCE_CONNECT_ATTEMPTS: u32 = 10;
 const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// How long an undecided fence request leaves the lock of the core to an agent that is starting.
+const AGENT_START_PAUSE: Duration = Duration::from_millis(500);
 
 const FORCE_PRIMARY_TIMEOUT: Duration = Duration::from_secs(40);
 const SYSTEM_STATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -193,6 +195,16 @@ fn print_response((status, message): ControlResponse) -> ExitCode {
 /// wait long for that, because the peer claims the votes half a second later. A reconcile request
 /// that exceeds its time limit returns status 1 while the agent continues with it.
 fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
+    loop {
+        if let Some(response) = try_request(settings, request.clone()) {
+            return response;
+        }
+        thread::sleep(AGENT_START_PAUSE);
+    }
+}
+
+/// Makes one attempt of [`submit_request`]. Returns `None` if a fence request is still undecided.
+fn try_request(settings: &HaSettings, request: ControlRequest) -> Option<ControlResponse> {
     let is_fence = request == ControlRequest::Fence;
     let silence_timeout = if is_fence { FENCE_SILENCE_TIMEOUT_SECS } else { SILENCE_TIMEOUT_SECS };
     let attempts = if is_fence { FENCE_CONNECT_ATTEMPTS } else { CONNECT_ATTEMPTS };
@@ -205,20 +217,20 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
     let mut lock = None;
     for _ in 0..attempts {
         match control_socket::send_request(settings, &request, silence_timeout, max_seconds) {
-            Ok(response) => return response,
+            Ok(response) => return Some(response),
             Err(ControlRequestError::TimedOut) => {
-                return (
+                return Some((
                     1,
                     format!(
                         "reconcile: not done within {max_seconds} s: the service goes on with it"
                     ),
-                );
+                ));
             }
             Err(ControlRequestError::Unresponsive) => break,
             Err(ControlRequestError::NotRunning) => {}
         }
 
-        if let Ok(acquired) = startup::try_lock_core(settings) {
+        if let Ok(acquired) = core_lock::try_lock_core(settings) {
             lock = acquired;
             break;
         }

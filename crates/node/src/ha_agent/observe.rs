@@ -103,7 +103,9 @@ impl HaAgent {
         let hold_has_changed = on_hold != self.observation_state.on_hold;
         self.observation_state.on_hold = on_hold;
 
+        // mfsmaster cannot answer while its writes wait for a fence request.
         let busy = self.core.has_job()
+            || self.core.is_fence_pending()
             || self.core.externally_controlled
             || now < runtime.restarting_until;
         let should_probe = runtime.requested_role == RequestedRole::Master

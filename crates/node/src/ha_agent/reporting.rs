@@ -13,6 +13,7 @@ use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::uptime_ms;
 use crate::monitors::transitions;
 use crate::monitors::vote_counts::VoteCount;
+use crate::state_files::QUORUM_WAIT_MARKER;
 use crate::steps::StepError;
 use crate::{log_message, tick};
 
@@ -199,8 +200,8 @@ impl HaAgent {
         }
     }
 
-    /// Logs a report of the core, and raises an alert for a hanging mfsmaster, a rollback or
-    /// contested votes. Faults and other changes of health are logged elsewhere.
+    /// Logs a report of the core, and raises an alert for a hanging mfsmaster, a rollback or a
+    /// lost quorum. Faults and other changes of health are logged elsewhere.
     pub(super) fn log_report(&mut self, event: StatusEvent) {
         let log_and_alert = |severity, kind: &str, message: &str| {
             log_message(message);
@@ -226,6 +227,18 @@ impl HaAgent {
                     &format!("this node gives up serving: {}", problem.message()),
                 );
             }
+            StatusEvent::WaitingForQuorum if !self.files.exists(QUORUM_WAIT_MARKER) => {
+                self.files.write_value(QUORUM_WAIT_MARKER, "");
+                log_and_alert(AlertSeverity::Critical, "quorum-wait", event.message());
+            }
+            StatusEvent::DemotionForced(cause) => log_and_alert(
+                AlertSeverity::Critical,
+                "forced-demotion",
+                &format!(
+                    "this node steps down, and will rejoin as the standby: {}",
+                    cause.message()
+                ),
+            ),
             StatusEvent::Promoted => log_message(&format!("promote: {}", event.message())),
             StatusEvent::MasterRestarting => {
                 log_message(&format!("{}: starting it again here", self.describe_master_exit()))
@@ -266,6 +279,9 @@ impl HaAgent {
             }
             (true, true) => return,
             (true, false) => "this node has the votes".to_owned(),
+            (false, _) if self.core.runtime.is_demotion_forced => {
+                "refused: this node is stepping down".to_owned()
+            }
             (false, true) => "refused: there are no witnesses, so only a person can know that the \
                               peer is dead"
                 .to_owned(),
@@ -334,7 +350,10 @@ impl HaAgent {
             ));
         }
 
-        if was_outside_grace && self.core.is_in_reelection_grace() {
+        if was_outside_grace
+            && self.core.is_in_reelection_grace()
+            && !observed.are_writes_suspended()
+        {
             let reason = match self.requested_role {
                 RequestedRole::Fault => {
                     format!("keepalived sees a fault, but this node is healthy and {peer} is away")

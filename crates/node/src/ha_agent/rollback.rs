@@ -2,10 +2,7 @@
 //! reports both. The entry points are [`HaAgent::start_rollback_request`] and
 //! [`HaAgent::rollback_response`].
 
-use failover_core::{
-    CoreEvent, FINAL_CHECKPOINT_TIMEOUT_MS, FailoverStep, Millis, Notification, OperatorCommand,
-    StatusEvent,
-};
+use failover_core::{CoreEvent, FailoverStep, Millis, Notification, OperatorCommand, StatusEvent};
 
 use super::control_socket::{ControlResponse, RollbackRequest};
 use super::{AgentMode, HaAgent};
@@ -85,7 +82,7 @@ impl HaAgent {
                 Some((0, String::new()))
             }
             RollbackRequest::FinalCheckpoint => {
-                let has_timed_out = waited >= FINAL_CHECKPOINT_TIMEOUT_MS;
+                let has_timed_out = waited >= self.core.timeouts.final_checkpoint_timeout();
                 has_timed_out.then(|| (1, "no other node has confirmed it in time".to_owned()))
             }
             RollbackRequest::Check | RollbackRequest::CompareDisk => {

@@ -1,5 +1,5 @@
-//! Self-fencing, the last resort: a node that cannot demote itself, or has no right to continue,
-//! reboots so that it does not block its peer. The entry point is [`HaAgent::self_fence`].
+//! Self-fencing, the last resort: a node that cannot demote itself reboots, so that it does not
+//! block its peer. The entry point is [`HaAgent::self_fence`].
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use failover_core::{CoreEvent, Notification, RebootCause};
+use failover_core::{CoreEvent, Notification};
 
 use super::HaAgent;
 use crate::subprocess::try_spawn_thread;
@@ -20,17 +20,13 @@ const REBOOT_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl HaAgent {
     /// Records the cause and reboots this machine at once, without a shutdown. Returns only if
-    /// self-fencing is disabled or the reboot fails; a failed demotion then starts over.
-    pub(super) fn self_fence(&mut self, cause: RebootCause) {
+    /// self-fencing is disabled or the reboot fails; the demotion then starts over.
+    pub(super) fn self_fence(&mut self) {
         let failed = self.report_details.step_error_message();
-        let reason = match cause {
-            RebootCause::PeerHoldsVotes | RebootCause::QuorumTimeout => {
-                "primary without its peer and without a majority of the witnesses".to_owned()
-            }
-            RebootCause::DemotionFailed if self.files.fault_kind().is_from_promotion() => {
-                format!("cannot release the volume after a failed promotion: {failed}")
-            }
-            RebootCause::DemotionFailed => format!("cannot release the volume: {failed}"),
+        let reason = if self.files.fault_kind().is_from_promotion() {
+            format!("cannot release the volume after a failed promotion: {failed}")
+        } else {
+            format!("cannot release the volume: {failed}")
         };
 
         self.log_and_alert_self_fence(reason);
@@ -40,10 +36,8 @@ impl HaAgent {
             log_message("SELF-FENCE: switched off by the settings");
         }
 
-        if cause == RebootCause::DemotionFailed {
-            self.queued_events.push_back(CoreEvent::Notified(Notification::SelfFenceSkipped));
-            self.requests.complete_role_requests();
-        }
+        self.queued_events.push_back(CoreEvent::Notified(Notification::SelfFenceSkipped));
+        self.requests.complete_role_requests();
     }
 
     /// Writes the reason to the journal, to `self-fence.log` and to an alert that survives the

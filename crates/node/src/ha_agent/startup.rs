@@ -1,23 +1,21 @@
 //! Starts the HA agent and resumes what an earlier process has left unfinished, or runs one request
 //! in the agent's place. The entry points are [`run_daemon`] and [`handle_request_locally`].
 
-use std::fs::{self, File};
+use std::fs;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use failover_core::{CoreEvent, FailoverCore, Millis, RuntimeState};
-use rustix::fs::{FlockOperation, flock};
 
 use super::control_socket::{self, ControlRequest, ControlResponse};
-use super::{AgentMessage, AgentMode, HaAgent, witness_queries};
+use super::{AgentMessage, AgentMode, HaAgent, core_lock, witness_queries};
 use crate::machine::{self, LocalMachine, uptime_ms};
 use crate::monitors::drbd_resource;
 use crate::settings::{HaSettings, core_timeouts};
 use crate::state_files::{self, StateFiles};
 use crate::supervision::AgentSupervision;
-use crate::{disk_worker, files, journal, log_message, memory_protection, steps, witness_client};
+use crate::{disk_worker, journal, log_message, memory_protection, steps, witness_client};
 
 /// How long a command waits for its writes and steps before it exits.
 const EXIT_WORK_WAIT_MS: Millis = 5_000;
@@ -27,28 +25,12 @@ const FENCE_EXIT_REPLY_WAIT_MS: Millis = 300;
 const EXIT_POLL_INTERVAL_MS: Millis = 50;
 const WATCH_RENEWAL_INTERVAL_MS: Millis = 60_000;
 
-const CORE_LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The threads that listen on the agent's control socket and on its wake-up pipe.
 #[derive(Default)]
 pub struct ControlEndpoints {
     socket: Option<JoinHandle<()>>,
     pipe: Option<JoinHandle<()>>,
     checked_at: Millis,
-}
-
-/// Tries to take the lock that entitles a process to run the failover core. It is a lock on the run
-/// directory itself, which needs no free space. Returns `Ok(None)` if that directory cannot be
-/// opened.
-///
-/// # Errors
-/// Another process holds the lock. The error is the open directory, on which the caller can wait.
-pub fn try_lock_core(settings: &HaSettings) -> Result<Option<File>, File> {
-    let Ok(dir) = File::open(&settings.run_dir) else { return Ok(None) };
-    match flock(&dir, FlockOperation::NonBlockingLockExclusive) {
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(dir),
-        _ => Ok(Some(dir)),
-    }
 }
 
 /// Makes a panic in any thread exit the process, which systemd then restarts. A thread that ended
@@ -66,13 +48,7 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
     memory_protection::protect_this_process();
     journal::start_background_writer();
     let mut supervision = AgentSupervision::for_daemon(settings);
-    let _lock = try_lock_core(settings).unwrap_or_else(|dir| {
-        log_message("waits for another mfs-ha that decides on this node");
-        while !files::try_lock_within(&dir, CORE_LOCK_ATTEMPT_TIMEOUT) {
-            supervision.on_waiting_for_core_lock(settings);
-        }
-        Some(dir)
-    });
+    let _lock = core_lock::lock_core_for_daemon(settings, &mut supervision);
 
     supervision.ping_systemd();
     machine::tune_kernel(settings);
@@ -101,7 +77,13 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
 /// Handles `request` by running the failover core in this process, in place of the HA agent. Before
 /// it returns the response, it waits briefly for the state to be saved, for running steps to end
 /// and for the witnesses to reply.
-pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
+///
+/// Returns `None` if a fence request has to wait for a quorum. That may take hours, for which this
+/// process must not keep the agent from starting.
+pub fn handle_request_locally(
+    settings: &HaSettings,
+    request: ControlRequest,
+) -> Option<ControlResponse> {
     install_exit_on_panic_hook();
     state_files::prepare_run_directory(settings);
     let is_role_command = matches!(
@@ -124,7 +106,8 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
 
     let response = loop {
         match agent.requests.local_response.take() {
-            Some(response) => break response,
+            Some(response) => break Some(response),
+            None if agent.core.is_waiting_for_quorum() => break None,
             None => agent.run_once(),
         }
     };
@@ -132,7 +115,7 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
     // The state is still being written, and votes released. DRBD waits for this process to exit, so
     // a successful fence request hardly waits for witnesses that it does not need.
     let started_at = uptime_ms();
-    let witness_wait = if response.0 == control_socket::FENCE_GRANTED_STATUS {
+    let witness_wait = if matches!(response, Some((control_socket::FENCE_GRANTED_STATUS, _))) {
         FENCE_EXIT_REPLY_WAIT_MS
     } else {
         EXIT_REPLY_WAIT_MS
@@ -148,7 +131,7 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
         agent.next_tick_at = uptime_ms() + EXIT_POLL_INTERVAL_MS;
         agent.run_once();
     }
-    response
+    response.or(agent.requests.local_response)
 }
 
 impl HaAgent {

@@ -51,6 +51,7 @@ fn is_role_change_step(step: FailoverStep) -> bool {
             | FailoverStep::StopMaster
             | FailoverStep::UnmountVolume
             | FailoverStep::DemoteDrbd
+            | FailoverStep::ForceDemote
     )
 }
 
@@ -91,6 +92,10 @@ impl HaAgent {
             AgentMode::StateCommand => false,
         };
 
+        // The agent takes the demotion over when it is back, but clients must not find this node.
+        if step == FailoverStep::ForceDemote && !allowed {
+            return self.start_step(FailoverStep::RemoveVip);
+        }
         if is_duplicate || !allowed {
             return;
         }
@@ -109,6 +114,11 @@ impl HaAgent {
             _ => self.steps.vip_withdrawn,
         };
         self.steps.vip_withdrawn = is_vip_removed && self.observed.is_primary();
+
+        if step == FailoverStep::ForceDemote {
+            self.steps.repair_restart_running = false;
+            self.clear_interrupted_repair();
+        }
 
         // Restoring a lost virtual IP is not a change of role either.
         let in_place = self.steps.repair_restart_running
@@ -195,19 +205,9 @@ impl HaAgent {
     /// Adds the withdrawn virtual IP again as soon as the fence request is granted or the peer is
     /// back. During a pause, the core would not do it.
     pub(super) fn restore_withdrawn_vip(&mut self) {
-        let core = &self.core;
-        let observed = self.observed;
-        let should_have_vip = self.steps.vip_withdrawn
-            && self.requested_role == RequestedRole::Master
-            && observed.is_primary()
-            && observed.master_listening
-            && !core.has_job()
-            && !core.is_fence_pending();
-
-        if should_have_vip
-            && !observed.has_vip
-            && core.has_right_to_serve()
-            && core.is_data_known_newest()
+        if self.steps.vip_withdrawn
+            && self.core.should_have_vip()
+            && !self.observed.has_vip
             && !self.steps.running.contains(&FailoverStep::RemoveVip)
         {
             self.start_step(FailoverStep::AddVip);
@@ -235,8 +235,9 @@ impl HaAgent {
         }
     }
 
-    /// Removes the markers of a repairing restart that the end of the previous agent process has
-    /// interrupted. Its pause would keep mfsmaster from being started for minutes.
+    /// Removes the markers of a repairing restart that a forced demotion or the end of the previous
+    /// agent process has interrupted. Its pause would keep mfsmaster from being started for
+    /// minutes.
     pub(super) fn clear_interrupted_repair(&self) {
         if self.files.exists("mending") {
             self.files.remove("restarting");

@@ -47,9 +47,11 @@ impl AgentMonitors {
         self.neighbours.on_tick(tick);
         self.vip_command.advance(tick);
         self.connections.on_tick(tick);
-        self.resource.on_tick(tick, core.is_paused());
-        self.space.on_tick(tick);
-        self.corruption.on_tick(tick);
+        if !core.runtime.is_demotion_forced {
+            self.resource.on_tick(tick, core.is_paused());
+            self.space.on_tick(tick);
+            self.corruption.on_tick(tick);
+        }
         self.readiness.on_tick(tick);
         self.trial.on_tick(tick);
         self.group_commit.on_tick(tick, machine.observed_master_pid());

@@ -8,9 +8,9 @@ use failover_core::{
     FailoverCore, FaultCategory, LocalDataState, Millis, PersistentState, RuntimeState,
 };
 
-use super::StateFiles;
 use super::codes::FAULT_CODES;
 use super::persistent_writer::PersistedValues;
+use super::{FORCED_DEMOTION_MARKER, StateFiles};
 use crate::witness_client::TokenRegistry;
 
 /// The text by which the file `data` stores each state of the local data.
@@ -70,6 +70,7 @@ impl StateFiles {
         runtime.healthy = self.read_value("health").as_deref() == Some("0");
         runtime.serving = self.read_value("serving").as_deref() == Some("1");
         runtime.drbd_was_up = self.exists("was-up");
+        runtime.is_demotion_forced = self.exists(FORCED_DEMOTION_MARKER);
         runtime.hold_until = self.read_timer("hold").0;
         runtime.restarting_until = self.read_timer("restarting").0;
         runtime.forced_votes_until = self.read_timer("alone").0;
@@ -218,5 +219,10 @@ impl StateFiles {
             self.writer.desired.votes.as_deref().filter(|_| runtime.votes_lost_to_peer),
         );
         self.update_value("peer-named", runtime.peer_may_hold_votes.then_some(""));
+
+        // This comes last, so that an agent that crashes before it repeats the end of the demotion.
+        if runtime.is_demotion_forced != before.is_demotion_forced {
+            self.update_value(FORCED_DEMOTION_MARKER, runtime.is_demotion_forced.then_some(""));
+        }
     }
 }

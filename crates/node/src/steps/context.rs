@@ -184,10 +184,11 @@ impl StepContext {
         Some(SocketAddr::new(self.settings.vip.parse::<IpAddr>().ok()?, self.settings.master_port))
     }
 
-    /// Runs `drbdadm SUBCOMMAND RESOURCE` with a timeout. The error holds its output, without the
-    /// shared secret.
+    /// Runs `drbdadm SUBCOMMAND RESOURCE` with a timeout. The subcommand may include options. The
+    /// error holds the output, without the shared secret.
     pub fn run_drbdadm(&self, timeout_seconds: u64, subcommand: &str) -> Result<(), String> {
-        run_with_timeout(timeout_seconds, "drbdadm", &[subcommand, &self.settings.resource])
+        let args: Vec<&str> = subcommand.split(' ').chain([&*self.settings.resource]).collect();
+        run_with_timeout(timeout_seconds, "drbdadm", &args)
             .map(drop)
             .map_err(|output| format!("drbdadm {subcommand}: {}", redact_shared_secret(&output)))
     }

@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use failover_core::RequestedRole;
 
+use super::client_hold::{self, ClientHold};
 use super::context::{StepContext, poll_until, run_with_timeout};
 use crate::neighbours::{self, LocalAddress};
+use crate::state_files::QUORUM_WAIT_MARKER;
 use crate::{connections, files, subprocess};
 
 /// The file in the run directory that lists the virtual IPs that this node has added. When the
@@ -136,7 +138,8 @@ fn add_vips_with_retry(context: &StepContext) -> Result<(), String> {
     if is_cancelled() { Ok(()) } else { add_vips(context) }
 }
 
-/// Adds and announces the virtual IP if it is missing on the active master.
+/// Adds and announces the virtual IP if it is missing on the active master. After a wait for a
+/// quorum, clients are held back as at a start, because the chunkservers must register again.
 pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
     if context.has_address(&context.settings.vip) {
         return Ok(());
@@ -145,7 +148,16 @@ pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
         "the address {} is missing on this active node: adding it",
         context.settings.vip
     ));
-    add_vips(context).map(|()| announce_vips(context, 2, MasterPeers::All))
+
+    let has_waited = context.has_marker(QUORUM_WAIT_MARKER);
+    let hold = if has_waited { ClientHold::begin(context) } else { None };
+    add_vips(context)?;
+    announce_vips(context, 2, MasterPeers::All);
+
+    if let Some(hold) = hold {
+        hold.admit(context, &client_hold::wait_for_chunkservers(context));
+    }
+    Ok(())
 }
 
 /// Adds the virtual IP, and the next one if configured, to the node's interface and records them.

@@ -159,21 +159,26 @@ pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Flushes the saved metadata, and unmounts the volume from its mount point and from any other
-/// place. Records the corruption if the file system had shut down. Only a failure at the regular
-/// mount point is an error.
+/// Flushes the saved metadata, and unmounts the volume everywhere. Records the corruption if the
+/// file system had shut down.
 pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
     let was_shut_down = is_shut_down(context);
     if context.is_mounted() {
         flush_saved_metadata(context);
     }
 
-    release_mount_point(context)?;
     if was_shut_down {
+        release_mount_point(context)?;
         record_progress();
         record_corruption_on_volume(context)?;
     }
+    release_all_mounts(context)
+}
 
+/// Unmounts the volume from its mount point and from any other place. Only a failure at the regular
+/// mount point is an error.
+pub fn release_all_mounts(context: &StepContext) -> Result<(), String> {
+    release_mount_point(context)?;
     context.log_demotion(&format!("{} unmounted", context.settings.mount_point));
 
     // Somebody may have mounted or bound the volume at another place, too: each of these mounts

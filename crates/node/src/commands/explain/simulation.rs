@@ -3,7 +3,8 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep,
-    HealthProblem, Millis, NodeObservation, RebootCause, RequestedRole, WitnessReply, WitnessVerb,
+    ForcedDemotionCause, HealthProblem, Millis, NodeObservation, RequestedRole, StatusEvent,
+    WitnessReply, WitnessVerb,
 };
 
 /// The length of the simulation. No failover takes longer unless it is refused.
@@ -18,7 +19,9 @@ pub enum PeerLossOutcome {
     Serves(u64),
     /// The node is not active, for the reason that the failover core gives.
     Refuses(&'static str),
-    Reboots(RebootCause),
+    /// The node stays Primary with its writes suspended.
+    WaitsForQuorum,
+    StepsDown(ForcedDemotionCause),
 }
 
 /// Returns what `core` does if the peer dies now. `votes` holds each witness's reply to a claim.
@@ -50,7 +53,12 @@ pub fn simulate_peer_loss(
             core.handle_event(now + second * 1000, &node.observation, event, &mut actions);
             for action in actions {
                 match action {
-                    CoreAction::SelfFence(cause) => return PeerLossOutcome::Reboots(cause),
+                    CoreAction::Report(StatusEvent::WaitingForQuorum) => {
+                        return PeerLossOutcome::WaitsForQuorum;
+                    }
+                    CoreAction::Report(StatusEvent::DemotionForced(cause)) => {
+                        return PeerLossOutcome::StepsDown(cause);
+                    }
                     CoreAction::Report(event) => last_message = event.message(),
                     _ => node.execute(action),
                 }
