@@ -4,8 +4,8 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCause,
-    Millis, NodeObservation, OperatorCommand, PersistentState, RequestedRole, StatusEvent,
-    VoteToken, WitnessVerb,
+    ForcedDemotionCause, Millis, NodeObservation, OperatorCommand, PersistentState, RequestedRole,
+    StatusEvent, VoteToken, WitnessVerb,
 };
 
 use crate::keepalived::VrrpState;
@@ -35,6 +35,8 @@ pub struct ActionHistory {
     pub pending_fence: Option<(Millis, Millis)>,
     /// Whether a witness has refused a request since the last fence request.
     pub witness_refused: bool,
+    /// Whether a witness has reported a vote for the peer since the last fence request.
+    witness_named_peer: bool,
     /// Whether the node has claimed votes since the last fence request, and not released them.
     has_unreleased_claim: bool,
     /// A position of the disk that neither the peer nor a witness knows yet.
@@ -53,6 +55,7 @@ pub struct CoreCall {
     pub persistent: PersistentState,
     pub requested_role: RequestedRole,
     pub paused: bool,
+    pub is_demotion_forced: bool,
     /// Whether no step of a promotion or demotion was under way, and no promotion was waiting for
     /// the witnesses.
     pub was_idle: bool,
@@ -94,15 +97,19 @@ impl Simulation {
             CoreEvent::FenceRequested => {
                 history.pending_fence = Some((0, now));
                 history.witness_refused = false;
+                history.witness_named_peer = false;
                 history.has_unreleased_claim = false;
             }
             CoreEvent::Tick => {
                 history.pending_fence.iter_mut().for_each(|(waited, _)| *waited += 1_000)
             }
             CoreEvent::WitnessReplied {
-                reply: failover_core::WitnessReply::Answered { granted: false, .. },
+                reply: failover_core::WitnessReply::Answered { granted, held_by_other, .. },
                 ..
-            } => history.witness_refused = true,
+            } => {
+                history.witness_refused |= !granted;
+                history.witness_named_peer |= held_by_other;
+            }
             _ => {}
         }
         let paused = now < core.runtime.hold_until.max(core.runtime.restarting_until);
@@ -112,6 +119,7 @@ impl Simulation {
             persistent: core.persistent.clone(),
             requested_role: core.runtime.requested_role,
             paused,
+            is_demotion_forced: core.runtime.is_demotion_forced,
             was_idle: history.running_step.is_none() && !history.is_promoting,
             in_requested_restart: history.in_requested_restart,
         }
@@ -169,9 +177,11 @@ impl Simulation {
                 | FailoverStep::StartMaster
                 | FailoverStep::StopMaster
                 | FailoverStep::UnmountVolume
+                | FailoverStep::ForceDemote
                 | FailoverStep::DemoteDrbd),
             ) => {
                 history.running_step = Some(step);
+                history.drbd_up_at.take_if(|_| step == FailoverStep::ForceDemote);
                 history.is_promoting =
                     matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume);
                 history.in_requested_restart = call.event
@@ -215,20 +225,19 @@ impl Simulation {
                     && master.has_unreadable_state()
                     && call.event == CoreEvent::FenceRequested
             }
-            CoreAction::SelfFence(_) => {
-                // A machine that was stalled could not query the witnesses meanwhile.
-                let may_give_up = |(waited, since)| {
-                    history.witness_refused || waited >= 9_000 || now >= since + 20_000
-                };
-                !matches!(call.event, CoreEvent::StepFinished { succeeded: false, .. })
-                    && !history.pending_fence.is_some_and(may_give_up)
+            CoreAction::SelfFence => match call.event {
+                CoreEvent::StepFinished { step, succeeded: false } => {
+                    observed.are_writes_suspended() && step != FailoverStep::ForceDemote
+                }
+                _ => true,
+            },
+            CoreAction::Report(StatusEvent::DemotionForced(cause)) => {
+                !self.may_force_demotion(node, call, cause)
             }
             // The votes that a failed claim has left with some witnesses would keep the peer from
             // getting its majority.
             CoreAction::AnswerFence(false) => {
-                history.has_unreleased_claim
-                    && persistent.held_votes.is_none()
-                    && !(observed.is_primary() && history.witness_refused)
+                history.has_unreleased_claim && persistent.held_votes.is_none()
             }
             CoreAction::SetHealthy(true) => {
                 let yields = self.must_yield == Some((node, self.fault_count))
@@ -251,6 +260,36 @@ impl Simulation {
             }
             _ => false,
         }
+    }
+
+    /// Returns whether `cause` is true, and allows a master to drop its suspended writes.
+    fn may_force_demotion(&self, node: usize, call: &CoreCall, cause: ForcedDemotionCause) -> bool {
+        let master = &self.nodes[node];
+        let history = &master.history;
+        let is_sound = master.master_listening
+            && master.writable
+            && master.disk == DrbdDiskState::UpToDate
+            && history.running_step.is_none();
+        // A machine that was stalled could not query the witnesses meanwhile.
+        let has_timed_out =
+            |(waited, since)| waited >= 9_000 || self.uptime(node) >= since + 20_000;
+
+        let is_true = match cause {
+            ForcedDemotionCause::PeerHoldsVotes => {
+                history.witness_refused || history.witness_named_peer
+            }
+            ForcedDemotionCause::QuorumTimeout => {
+                let must_wait = master.core.timeouts.waits_for_quorum && is_sound;
+                history.pending_fence.is_some_and(has_timed_out) && !must_wait
+            }
+            ForcedDemotionCause::ConnectionRefused => master.link == DrbdLinkState::StandAlone,
+            ForcedDemotionCause::DemotionBlocked => {
+                !is_sound
+                    || master.core.runtime.requested_role != RequestedRole::Master
+                    || master.core.persistent.stay_down
+            }
+        };
+        is_true && call.observed.is_primary() && !call.observed.is_connected()
     }
 
     /// Returns whether the core must not send this request to a witness.
@@ -304,6 +343,11 @@ impl Simulation {
         let requested_role = master.core.runtime.requested_role;
         let paused = now < master.core.runtime.hold_until;
         let has_resources = observed.is_primary() || observed.mounted || observed.master_running;
+        // A master that has waited for its quorum continues before keepalived elects it again.
+        let resumes = step == FailoverStep::AddVip
+            && observed.master_listening
+            && master.core.is_in_reelection_grace();
+        let is_wanted = requested_role == RequestedRole::Master || resumes;
 
         match step {
             FailoverStep::DrbdUp => {
@@ -324,11 +368,9 @@ impl Simulation {
                     || observed.is_primary()
                     || !master.healthy
             }
-            FailoverStep::KillMaster => {
-                !master.fence_pending && (master.hangs_since.is_none() || paused)
-            }
+            FailoverStep::KillMaster => master.hangs_since.is_none() || paused,
             FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume
-                if requested_role != RequestedRole::Master || persistent.stay_down =>
+                if !is_wanted || persistent.stay_down =>
             {
                 true
             }
@@ -375,8 +417,9 @@ impl Simulation {
                     || self.must_keep_serving(node, &observed)
             }
             FailoverStep::RemoveVip => {
+                let is_cut_off = self.is_cut_off(node) || master.io_frozen;
                 (!has_resources && !observed.has_vip)
-                    || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
+                    || (call.paused && call.event == CoreEvent::Tick && !is_cut_off)
             }
             // A copy is overwritten automatically only if the peer serves.
             FailoverStep::FullResync
@@ -430,12 +473,15 @@ impl Simulation {
         let persistent = &master.core.persistent;
         let runtime = &master.core.runtime;
         let runs_step = |step| actions.contains(&CoreAction::RunStep(step));
-        let is_observation = matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged);
+        let is_observation =
+            matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged) && !call.is_demotion_forced;
 
         let deposed = call.requested_role == RequestedRole::Master
             && observed.master_listening
             && !call.paused
             && now >= runtime.keep_serving_until
+            && !master.io_frozen
+            && !call.is_demotion_forced
             && history.running_step.is_none();
         let has_no_claim = match event {
             CoreEvent::RoleRequested(RequestedRole::Fault) => {
@@ -450,7 +496,9 @@ impl Simulation {
         let stuck = matches!(
             event,
             CoreEvent::StepFinished {
-                step: FailoverStep::StopMaster | FailoverStep::UnmountVolume,
+                step: FailoverStep::StopMaster
+                    | FailoverStep::UnmountVolume
+                    | FailoverStep::ForceDemote,
                 succeeded: false
             }
         ) && !call.in_requested_restart;
@@ -460,9 +508,16 @@ impl Simulation {
         let answers_fence =
             actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)));
         let held_back =
-            history.pending_fence.is_some() && !answers_fence && !history.in_requested_restart;
+            master.io_frozen && history.pending_fence.is_some() && !history.in_requested_restart;
 
+        let distrusts_disk = |state: &PersistentState| state.data_outdated || state.data_uncertain;
         let requirements = [
+            (
+                call.is_demotion_forced
+                    && matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged)
+                    && distrusts_disk(persistent) != distrusts_disk(&call.persistent),
+                "takes its own detach for a failed disk",
+            ),
             (
                 *persistent != call.persistent && !actions.contains(&CoreAction::PersistState),
                 "does not write down its notes",
@@ -484,13 +539,13 @@ impl Simulation {
             ),
             (deposed && has_no_claim && !runs_step(FailoverStep::StopMaster), "does not step down"),
             (
-                held_back
-                    && runs_step(FailoverStep::StopMaster)
-                    && !runs_step(FailoverStep::KillMaster),
+                held_back && runs_step(FailoverStep::StopMaster),
                 "keeps changes that DRBD holds back",
             ),
             (
-                stuck && !actions.iter().any(|action| matches!(action, CoreAction::SelfFence(_))),
+                stuck
+                    && !actions.contains(&CoreAction::SelfFence)
+                    && !runs_step(FailoverStep::ForceDemote),
                 "keeps the volume, and does not reboot",
             ),
             (restarts && !runs_step(FailoverStep::StartMaster), "does not start mfsmaster again"),

@@ -56,6 +56,8 @@ impl Simulation {
             disk.state.clone(),
             runtime,
         );
+        master.core.timeouts.waits_for_quorum =
+            !self.has_limited_wait && !self.is_legacy_master[node];
         if master.checkpoint_faults > 0 && !self.is_legacy_master[node] {
             master.core.checkpoint_unreadable = true;
             master.core.persistent.checkpoint = Default::default();

@@ -263,5 +263,19 @@ fn all_fault_combinations() -> Vec<FaultCombination> {
             (99.0, F::CheckpointUnreadable(Standby), 200.0),
             (100.0, F::RolledBack(Standby, 76_000, DrbdDisk), 10.0),
         ],
+        // The switch restarts: before the standby has given up its promotion, and after that.
+        vec![(0.0, F::SwitchSilent, 8.0)],
+        vec![(0.0, F::SwitchSilent, 20.0)],
+        // Something else fails while the active master waits for a quorum.
+        vec![(0.0, F::SwitchSilent, 90.0), (30.0, F::AgentKilled(Active), 2.0)],
+        vec![(0.0, F::SwitchSilent, 90.0), (30.0, F::MasterExits, 0.1)],
+        vec![(0.0, F::SwitchSilent, 90.0), (30.0, F::DiskFails(Active), 90.0)],
+        vec![(0.0, F::SwitchSilent, 90.0), (20.0, F::PowerLoss(Standby), 5.0)],
+        // The waiting master reaches its promoted peer long before it reaches a witness.
+        vec![(0.0, F::Isolated(Active), 30.0), (20.0, witnesses_off(), 120.0)],
+        // That peer has lost its disk by then.
+        vec![(0.0, F::Isolated(Active), 60.0), (40.0, F::DiskFails(Active), 90.0)],
+        // The port of one master flaps.
+        (0..10).map(|flap| (f64::from(flap) * 12.0, F::Isolated(Master(0)), 4.0)).collect(),
     ]
 }

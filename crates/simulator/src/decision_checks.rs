@@ -463,7 +463,8 @@ impl Simulation {
                 is_accepted(OperatorCommand::StayDown)
                     && observed.master_listening
                     && call.was_idle
-                    && !runs_step(FailoverStep::StopMaster),
+                    && !runs_step(FailoverStep::StopMaster)
+                    && !runs_step(FailoverStep::ForceDemote),
                 "keeps serving after a stop",
             ),
         ];

@@ -33,6 +33,8 @@ pub enum InjectedFault {
     Isolated(FaultTarget),
     /// The masters cannot reach each other.
     MastersPartitioned,
+    /// No machine reaches any other.
+    SwitchSilent,
     /// A master receives packets, but nobody receives its own.
     OutgoingCut(FaultTarget),
     /// The VRRP adverts of a master are lost, while all other traffic gets through.

@@ -2,8 +2,8 @@
 //! are [`Simulation::begin_fault`] and [`Simulation::end_fault`].
 
 use failover_core::{
-    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FINAL_CHECKPOINT_TIMEOUT_MS, Millis,
-    Notification, OperatorCommand, RefusalReason, RequestedRole, StandAloneCause, WitnessSet,
+    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverTimeouts, Millis, Notification,
+    OperatorCommand, RefusalReason, RequestedRole, StandAloneCause, WitnessSet,
 };
 
 use crate::drbd::SimulatedDisk;
@@ -52,6 +52,9 @@ impl Simulation {
                 InjectedFault::LinksCut(all_links_of_machine(index_of(target)))
             }
             InjectedFault::MastersPartitioned => InjectedFault::LinksCut(vec![(0, 1), (1, 0)]),
+            InjectedFault::SwitchSilent => {
+                InjectedFault::LinksCut((0..MASTER_COUNT).flat_map(all_links_of_machine).collect())
+            }
             InjectedFault::OutgoingCut(target) => InjectedFault::LinksCut(
                 others(index_of(target)).map(|other| (index_of(target), other)).collect(),
             ),
@@ -603,7 +606,7 @@ impl Simulation {
             return self.finish_clean_shutdown(
                 node,
                 boot,
-                self.now + FINAL_CHECKPOINT_TIMEOUT_MS,
+                self.now + FailoverTimeouts::default().final_checkpoint_timeout(),
                 true,
             );
         }

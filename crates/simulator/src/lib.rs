@@ -16,6 +16,7 @@ mod drbd;
 mod evidence_checks;
 mod excuses;
 pub mod faults;
+mod forced_demotion;
 mod injection;
 mod keepalived;
 mod legacy;
@@ -111,6 +112,8 @@ pub enum MasterEvent {
         generation: u32,
         waited: Millis,
     },
+    /// The HA agent with this start number runs a stage of its forced demotion.
+    ForcedDemotion(u32, forced_demotion::ForcedDemotionStage),
     PeerAcknowledged {
         session: u64,
         record: u32,
@@ -244,6 +247,8 @@ pub struct Simulation {
     pub packet_loss_one_in: u64,
 
     pub drbd_9: bool,
+    /// Whether the inventory sets `ha.fence_wait`.
+    pub has_limited_wait: bool,
     /// For each master, whether it runs an older release. See the module `legacy`.
     pub is_legacy_master: [bool; MASTER_COUNT],
     /// Whether that release consists of shell scripts.
@@ -333,6 +338,7 @@ impl Simulation {
         let mut random = SeededRng(seed);
         let witnesses = (1 << random.pick_weighted(probabilities::WITNESS_COUNT_WEIGHTS)) - 1;
         let mut simulation = Simulation::with_schedule(random, witnesses, Vec::new());
+        simulation.has_limited_wait = SeededRng(!seed).one_in(probabilities::LIMITED_WAIT_ONE_IN);
         simulation.generate_schedule(pick_combination);
         simulation
     }
@@ -604,6 +610,9 @@ impl Simulation {
             }
             MasterEvent::PeerAcknowledged { session, record } => {
                 self.on_peer_acknowledged(node, session, record)
+            }
+            MasterEvent::ForcedDemotion(agent, stage) => {
+                self.run_demotion_stage(node, agent, stage)
             }
             MasterEvent::StatePersisted(agent) => self.on_state_persisted(node, agent),
             MasterEvent::AgentStarts => self.start_agent(node),

@@ -13,10 +13,16 @@ use crate::violations::ViolationKind;
 use crate::witness::{SimulatedWitness, members_of};
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
 
-const LIVENESS_RULE_COUNT: usize = 32;
+const LIVENESS_RULE_COUNT: usize = 35;
 
 /// For each liveness rule, the uptime since which its unwanted condition has held.
-pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
+pub struct LivenessTimers([Option<Millis>; LIVENESS_RULE_COUNT]);
+
+impl Default for LivenessTimers {
+    fn default() -> Self {
+        Self([None; LIVENESS_RULE_COUNT])
+    }
+}
 
 impl Simulation {
     /// Records a violation for each unwanted condition that has held on a master for longer than
@@ -42,7 +48,7 @@ impl Simulation {
         for (index, (holds, time_limit, description)) in
             self.evaluate_liveness_rules(node).into_iter().enumerate()
         {
-            let since = &mut self.nodes[node].liveness_timers[index];
+            let since = &mut self.nodes[node].liveness_timers.0[index];
             *since = (holds && is_monitored).then(|| since.unwrap_or(now));
             if since.is_some_and(|since| now > since + time_limit) {
                 self.record_violation(
@@ -88,6 +94,8 @@ impl Simulation {
         let unwanted =
             !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
                 && self.uptime(node) >= runtime.keep_serving_until;
+        let may_wait =
+            master.core.timeouts.waits_for_quorum && master.io_frozen && master.fence_pending;
         let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
         let fence_pending = master.history.pending_fence.is_some();
         let is_current = !self.is_legacy_master[node];
@@ -247,7 +255,22 @@ impl Simulation {
                 3_000,
                 "lets DRBD wait for a witness that is not needed",
             ),
-            (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),
+            (
+                fence_pending && observed.is_primary() && !may_wait,
+                25_000,
+                "lets DRBD wait for ever",
+            ),
+            (
+                may_wait && witnesses_reachable && self.holds_majority(1 - node),
+                3_000,
+                "waits although its peer has the votes",
+            ),
+            (
+                may_wait && observed.link == DrbdLinkState::StandAlone,
+                60_000,
+                "waits although DRBD has refused its peer",
+            ),
+            (runtime.is_demotion_forced, 6_000, "does not complete its forced demotion"),
             (
                 observed.has_vip && alone && self.is_cut_off(node),
                 6_000,
@@ -309,7 +332,7 @@ impl Simulation {
                 "does not connect again",
             ),
             (
-                (observed.is_primary() || observed.mounted) && idle && unwanted,
+                (observed.is_primary() || observed.mounted) && idle && unwanted && !may_wait,
                 30_000,
                 "keeps the volume, and is not elected",
             ),

@@ -3,8 +3,8 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep,
-    LocalDataState, Millis, NodeObservation, Notification, ObservationMasks, PersistentState,
-    RebootCause, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
+    ForcedDemotionCause, LocalDataState, Millis, NodeObservation, Notification, ObservationMasks,
+    PersistentState, RequestedRole, StandAloneCause, StatusEvent, WitnessReply, WitnessSet,
 };
 
 use crate::action_checks::ActionHistory;
@@ -333,15 +333,7 @@ impl Simulation {
             }
             CoreAction::AnswerFence(may_continue) => self.on_fence_answered(node, may_continue),
             CoreAction::RunStep(step) => self.start_step(node, step),
-            CoreAction::SelfFence(cause) => {
-                log_timeline!(self, MACHINE_NAMES[node], "reboots itself: {}", cause.message());
-                self.may_move_once |=
-                    cause == RebootCause::PeerHoldsVotes && self.nodes[node].has_missed_head_start;
-                self.expect_peer_to_serve(node, self.active_faults);
-                self.power_off(node);
-                let boot = self.nodes[node].boot_count;
-                self.schedule_at(self.now + 1, SimulationEvent::PowerOn(node, boot));
-            }
+            CoreAction::SelfFence => self.reset_machine(node),
             CoreAction::SetHealthy(healthy) => {
                 log_timeline!(
                     self,
@@ -360,6 +352,9 @@ impl Simulation {
             CoreAction::ReadDiskPosition => self.start_disk_read(node),
             CoreAction::ReadStandAloneCause => self.start_standalone_cause_read(node),
             CoreAction::Report(event) => {
+                let has_lost_votes =
+                    event == StatusEvent::DemotionForced(ForcedDemotionCause::PeerHoldsVotes);
+                self.may_move_once |= has_lost_votes && self.nodes[node].has_missed_head_start;
                 log_timeline!(self, MACHINE_NAMES[node], "{}", event.message())
             }
         }
@@ -399,6 +394,13 @@ impl Simulation {
                     duration,
                     MasterEvent::ForAgent(agent, CoreEvent::StepFinished { step, succeeded: true }),
                 );
+            }
+            FailoverStep::ForceDemote if self.is_legacy_master[node] => {
+                return self.reset_machine(node);
+            }
+            FailoverStep::ForceDemote => {
+                self.nodes[node].step_generation += 1;
+                return self.start_forced_demotion(node);
             }
             FailoverStep::DrbdDown => return self.stop_drbd(node),
             FailoverStep::DrbdUp => {
@@ -528,6 +530,7 @@ impl Simulation {
             | FailoverStep::DrbdDown
             | FailoverStep::FullResync
             | FailoverStep::KeepRolledBackDisk
+            | FailoverStep::ForceDemote
             | FailoverStep::RestartKeepalived => true,
         };
         self.send_to_core(node, CoreEvent::StepFinished { step, succeeded });
@@ -591,6 +594,15 @@ impl Simulation {
         self.schedule_on_master(node, wait, MasterEvent::Tick);
         self.schedule_on_master(node, wait + 500, MasterEvent::KeepalivedStarts);
     }
+    /// Reboots a master that fences itself.
+    fn reset_machine(&mut self, node: usize) {
+        log_timeline!(self, MACHINE_NAMES[node], "reboots itself");
+        self.expect_peer_to_serve(node, self.active_faults);
+        self.power_off(node);
+
+        let boot = self.nodes[node].boot_count;
+        self.schedule_at(self.now + 1, SimulationEvent::PowerOn(node, boot));
+    }
     /// Powers a master off at once. Only its disks keep their state.
     pub fn power_off(&mut self, node: usize) {
         self.save_drbd_metadata(node);
@@ -603,6 +615,7 @@ impl Simulation {
             master.state_write.is_some() && master.system_disk.state != master.core.persistent;
         if master.drbd_up
             && master.disk == DrbdDiskState::Diskless
+            && !master.core.runtime.is_demotion_forced
             && (has_not_noticed || has_not_saved)
         {
             self.record_disk_failure(node);
@@ -728,6 +741,7 @@ fn describe_step(step: FailoverStep) -> &'static str {
         | FailoverStep::DrbdDown
         | FailoverStep::FullResync
         | FailoverStep::KeepRolledBackDisk
+        | FailoverStep::ForceDemote
         | FailoverStep::RestartKeepalived => "",
     }
 }

@@ -147,3 +147,13 @@ pub const STATE_WRITE_TIME: (Millis, Millis) = (2, 30);
 pub const SLOW_STATE_WRITE_TIME: (Millis, Millis) = (1_000, 15_000);
 pub const RESYNC_TIME: (Millis, Millis) = (200, 20_000);
 pub const FULL_RESYNC_TIME: (Millis, Millis) = (10_000, 60_000);
+
+/// How rarely the inventory limits the wait for a quorum.
+pub const LIMITED_WAIT_ONE_IN: u64 = 5;
+/// How rarely a forced demotion fails, as it does with an old release of DRBD.
+pub const FORCED_DEMOTION_FAILS_ONE_IN: u64 = 10;
+pub const FORCED_DEMOTION_STAGE_TIME: (Millis, Millis) = (10, 400);
+pub const CRASH_IN_FORCED_DEMOTION_ONE_IN: u64 = 3;
+/// The time from the start of a forced demotion until that crash.
+pub const TIME_UNTIL_CRASH: (Millis, Millis) = (1, 2_000);
+pub const AGENT_RESTART_TIME: (Millis, Millis) = (500, 10_000);
