@@ -17,16 +17,36 @@ use crate::node_binary::program_path;
 /// state of mfsmaster's unit in `unit`. A test injects a failure by creating a file such as
 /// `primary-fails`. The fake mfsmaster has the PID 5000000, which no real process can have. The
 /// file `disk` is DRBD's backing disk.
+///
+/// After `drbdadm detach` the disk is `Failed` for a moment, and for as long as `detach-waits`
+/// exists. Unblocking the I/O before it is `Diskless` creates `unblocked-with-disk`. `down` and
+/// `adjust` act only after a detach; otherwise the test decides what becomes of the resource.
 const FAKE_PROGRAMS: &[(&str, &str)] = &[
     (
         "drbdadm",
         r#"
+unblock_io() { grep -q ds:Diskless/ "$PROC/drbd" || touch "$S/unblocked-with-disk"; }
+set_state() { sed -i "s|cs:.*|cs:$1|" "$PROC/drbd"; }
 case $1 in
 sh-ll-dev) echo "$S/disk" ;;
 primary) [ ! -e "$S/primary-fails" ] || { cat "$S/primary-fails" >&2; exit 17; }
   sed -i 's|ro:[A-Za-z]*/|ro:Primary/|' "$PROC/drbd" ;;
 secondary) [ ! -e "$S/secondary-fails" ] || { echo 'Device is held open by someone' >&2; exit 11; }
+  [ "$2" != --force ] || unblock_io
   sed -i 's|ro:[A-Za-z]*/|ro:Secondary/|' "$PROC/drbd" ;;
+disconnect) sed -i 's|cs:[A-Za-z]* |cs:StandAlone |' "$PROC/drbd" ;;
+detach) [ ! -e "$S/detached" ] || exit 0
+  touch "$S/detached"
+  sed -i 's|ds:[A-Za-z]*/|ds:Failed/|' "$PROC/drbd"
+  { sleep 0.5
+    while [ -e "$S/detach-waits" ]; do sleep 0.1; done
+    sed -i 's|ds:Failed/|ds:Diskless/|' "$PROC/drbd"
+  } >/dev/null 2>&1 & ;;
+resume-io) unblock_io ;;
+down) [ ! -e "$S/detached" ] || set_state Unconfigured ;;
+adjust) [ -e "$S/detached" ] || exit 0
+  rm "$S/detached"
+  set_state 'WFConnection ro:Secondary/Unknown ds:Consistent/DUnknown C r-----' ;;
 esac"#,
     ),
     (
@@ -315,6 +335,16 @@ impl MasterSandbox {
         self.set_drbd_state(&format!(
             "cs:WFConnection ro:{role}/Unknown ds:UpToDate/DUnknown C r-----"
         ));
+    }
+
+    /// Sets the state that DRBD gives a Primary after its fence request was granted.
+    pub fn set_peer_fenced(&self) {
+        self.set_drbd_state("cs:WFConnection ro:Primary/Unknown ds:UpToDate/Outdated C r-----");
+    }
+
+    /// Sets the release that `/proc/drbd` shows, until the test sets the next state.
+    pub fn set_drbd_version(&self, version: &str) {
+        self.write("proc/drbd", &self.read("proc/drbd").replace("8.4.11", version));
     }
 
     /// Sets the state of a serving master: DRBD is Primary and in sync, the volume is mounted, the

@@ -82,16 +82,22 @@ fn prediction_follows_the_witnesses_on_both_masters() {
     give_two_votes_to(&witnesses, "node2");
     assert_eq!(
         predicted_action(&node1),
-        "NOT go on serving, and would reboot: the witnesses name node2, which may have newer data"
+        "NOT go on serving, and would step down: the witnesses name node2, which may have newer data"
     );
 
     witnesses.set_unreachable(1, true);
     witnesses.set_unreachable(2, true);
     assert_eq!(
         predicted_action(&node1),
-        "NOT go on serving, and would reboot: 1 of 3 witnesses answer, no majority"
+        "NOT go on serving, and would step down: 1 of 3 witnesses answer, no majority"
     );
     assert_eq!(predicted_action(&node2), "NOT take over: 1 of 3 witnesses answer, no majority");
+
+    node1.add_settings("WAIT_FOR_QUORUM=yes");
+    assert_eq!(
+        predicted_action(&node1),
+        "NOT go on serving, and would wait for a quorum: 1 of 3 witnesses answer, no majority"
+    );
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn standby_contacts_the_witnesses_only_after_the_primarys_head_start() {
 }
 
 /// If the connection were lost again a moment later, the active master would find the votes taken
-/// and reboot.
+/// and step down.
 #[test]
 fn a_standby_whose_peer_is_back_claims_nothing() {
     let witnesses = WitnessSandbox::new(3);
@@ -111,22 +111,22 @@ fn a_standby_whose_peer_is_back_claims_nothing() {
 }
 
 #[test]
-fn a_primary_whose_peer_has_the_votes_fences_itself_and_does_not_wait() {
+fn a_primary_whose_peer_has_the_votes_steps_down_and_does_not_wait() {
     with_and_without_agent(|start| {
         let (witnesses, node1) = master_with_lost_peer("Primary");
         assert_fence_status(&standby_with_lost_peer(&witnesses), 4);
         node1.add_settings("FENCE_WAIT=90");
-        let _service = start(&node1);
+        let service = start(&node1);
+
         let begin = Instant::now();
         assert_fence_status(&node1, 1);
         assert!(begin.elapsed() < Duration::from_secs(60), "{:?}", begin.elapsed());
-        wait_for_log(
-            &node1,
-            "SELF-FENCE: primary without its peer and without a majority of the witnesses",
-        );
-        assert_eq!(node1.read("proc/sysrq-trigger"), "b\n");
-        assert!(node1.read("var/self-fence.log").contains("without a majority"));
-        assert_eq!(count_calls(&node1, "reboot -f -f"), 1, "this kernel has no such key");
+        wait_for_log(&node1, "will rejoin as the standby: the witnesses have voted for the peer");
+
+        // The handler leaves the demotion itself to the agent.
+        let _service = service.unwrap_or_else(|| start_agent(&node1));
+        node1.wait_until("DRBD goes down", |n| count_calls(n, "drbdadm down") > 0);
+        assert!(!node1.exists("proc/sysrq-trigger") && !node1.exists("var/self-fence.log"));
     });
 }
 
@@ -138,6 +138,9 @@ fn primary_without_a_quorum_times_out_and_does_not_reboot_if_self_fence_is_off()
     witnesses.set_unreachable(2, true);
     witnesses.set_unreachable(3, true);
     node1.add_settings("FENCE_WAIT=3 SELF_FENCE=no");
+    // This release cannot drop suspended writes, so only a reboot would release the volume.
+    node1.set_drbd_version("8.4.6");
+
     let _service = start_agent(&node1);
     let begin = Instant::now();
     assert_fence_status(&node1, 1);

@@ -209,6 +209,7 @@ fn resumed_agent_does_not_self_fence_a_master_that_got_the_votes_meanwhile() {
     signal("-CONT");
     wait_for_ticks(&node1, 4);
     assert!(!node1.read("log").contains("SELF-FENCE"), "{}", node1.read("log"));
+    assert!(!node1.read("log").contains("steps down"), "{}", node1.read("log"));
     assert_eq!(node1.status_value("holding"), "yes");
 }
 

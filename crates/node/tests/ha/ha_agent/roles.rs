@@ -167,6 +167,8 @@ fn failed_demotion_is_retried_if_self_fence_is_off() {
 #[test]
 fn vote_holder_keeps_serving_until_it_is_elected_again() {
     let (witnesses, node1, _service) = active_master_with_votes();
+    node1.set_peer_fenced();
+
     // The second case is a cable that is unplugged for a moment.
     for (requested_role, reason) in [
         ("backup", "which the witnesses do not name"),
@@ -193,6 +195,8 @@ fn vote_holder_with_a_manually_started_mfsmaster_keeps_serving() {
     let (_witnesses, node1, _service) = active_master_with_votes_after(|node| {
         node.write("proc/5000000/cgroup", "0::/system.slice/ssh.service\n")
     });
+    node1.set_peer_fenced();
+
     node1.notify("fault");
     wait_for_log(&node1, "this node is healthy and node2 is away: serving on for 15 s at most");
 }
