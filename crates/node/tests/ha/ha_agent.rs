@@ -2,6 +2,7 @@
 //! helpers.
 
 mod fence;
+mod lost_quorum;
 mod operator;
 mod operator_requests;
 mod restarts;
