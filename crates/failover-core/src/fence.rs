@@ -108,7 +108,10 @@ impl FailoverCore {
     pub(crate) fn advance_fence(&mut self) {
         let Some(fence) = &mut self.pending_fence else { return };
         let token = fence.token;
-        if self.observed.is_connected() {
+
+        // DRBD has also resumed if the peer connected, outdated itself and left between two ticks.
+        let has_peer_left_cleanly = fence.expired && self.observed.is_peer_known_stale();
+        if self.observed.is_connected() || has_peer_left_cleanly {
             return self.cancel_fence();
         }
 

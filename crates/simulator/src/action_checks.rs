@@ -181,7 +181,11 @@ impl Simulation {
                 | FailoverStep::DemoteDrbd),
             ) => {
                 history.running_step = Some(step);
-                history.drbd_up_at.take_if(|_| step == FailoverStep::ForceDemote);
+                if step == FailoverStep::ForceDemote {
+                    // DRBD starts afresh, as after a reboot.
+                    history.drbd_up_at = None;
+                    history.was_in_sync = false;
+                }
                 history.is_promoting =
                     matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume);
                 history.in_requested_restart = call.event
