@@ -45,7 +45,7 @@ use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::AgentMonitors;
 use crate::settings::HaSettings;
-use crate::state_files::{QUORUM_WAIT_MARKER, StateFiles};
+use crate::state_files::StateFiles;
 use crate::steps::StepError;
 use crate::supervision::AgentSupervision;
 use crate::supervision::lease::HealthLease;
@@ -217,11 +217,7 @@ impl HaAgent {
             readers::interrupt_all_readers();
         }
 
-        let serves_again = self.observed.has_vip && !self.observed.are_writes_suspended();
-        if serves_again || !self.observed.mounted {
-            self.files.update_value(QUORUM_WAIT_MARKER, None);
-        }
-
+        self.track_quorum_wait();
         self.save_standalone_cause();
         self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
         self.restart_master_if_changes_missing();

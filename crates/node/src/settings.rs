@@ -11,6 +11,9 @@ use failover_core::FailoverTimeouts;
 pub const EMERGENCY_DIRECTORIES: &str =
     "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
 
+/// The mount point by which mfsctl knows that a session is not a client's.
+pub const ADMIN_SESSION_NAME: &str = "/run/mfsctl-admin/mnt";
+
 /// The name of the HA agent's directory on the volume.
 pub const AGENT_DIRECTORY: &str = ".mfs-ha";
 /// The file in [`AGENT_DIRECTORY`] that reserves space, and is deleted when the volume is full.

@@ -15,6 +15,7 @@ mod manual;
 mod master_start;
 mod master_stop;
 mod master_unit;
+mod orphaned_locks;
 mod outdated_disk;
 mod repair;
 mod replication;

@@ -19,6 +19,8 @@ use crate::{log_message, tick};
 
 /// The shortest time between two alerts about an mfsmaster that hangs.
 const HANG_ALERT_INTERVAL_SECS: u64 = 600;
+/// The silence after which clients and chunkservers close their connections to mfsmaster.
+const CLIENT_TIMEOUT_MS: u64 = 10_000;
 
 /// Details that messages need and the core does not know.
 #[derive(Default)]
@@ -227,10 +229,7 @@ impl HaAgent {
                     &format!("this node gives up serving: {}", problem.message()),
                 );
             }
-            StatusEvent::WaitingForQuorum if !self.files.exists(QUORUM_WAIT_MARKER) => {
-                self.files.write_value(QUORUM_WAIT_MARKER, "");
-                log_and_alert(AlertSeverity::Critical, "quorum-wait", event.message());
-            }
+            StatusEvent::WaitingForQuorum => self.report_quorum_wait(),
             StatusEvent::DemotionForced(cause) => log_and_alert(
                 AlertSeverity::Critical,
                 "forced-demotion",
@@ -269,6 +268,35 @@ impl HaAgent {
             self.report_details.master_exit = None;
             self.files.remove("told-hangs");
         }
+    }
+
+    /// Reports a wait for a quorum once the clients have timed out, even if the core still claims
+    /// the votes. Removes its marker when the node serves again or has released the volume.
+    pub(super) fn track_quorum_wait(&self) {
+        let observed = self.observed;
+        let has_lasted = |lost_at| uptime_ms() >= lost_at + CLIENT_TIMEOUT_MS;
+
+        if !observed.are_writes_suspended() {
+            if observed.has_vip || !observed.mounted {
+                self.files.update_value(QUORUM_WAIT_MARKER, None);
+            }
+        } else if self.core.is_fence_pending()
+            && self.core.runtime.peer_lost_at.is_some_and(has_lasted)
+        {
+            self.report_quorum_wait();
+        }
+    }
+
+    /// Records, logs and alerts that this node waits for a quorum, once for each wait.
+    fn report_quorum_wait(&self) {
+        if self.files.exists(QUORUM_WAIT_MARKER) {
+            return;
+        }
+        self.files.write_value(QUORUM_WAIT_MARKER, "");
+
+        let message = StatusEvent::WaitingForQuorum.message();
+        log_message(message);
+        raise_alert(AlertSeverity::Critical, "quorum-wait", message);
     }
 
     /// Logs the answer to DRBD's fence request, with its reason.

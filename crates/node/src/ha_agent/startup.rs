@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use failover_core::{CoreEvent, FailoverCore, Millis, RuntimeState};
 
 use super::control_socket::{self, ControlRequest, ControlResponse};
+use super::step_runner::StepRunner;
 use super::{AgentMessage, AgentMode, HaAgent, core_lock, witness_queries};
 use crate::machine::{self, LocalMachine, uptime_ms};
 use crate::monitors::drbd_resource;
@@ -159,6 +160,7 @@ impl HaAgent {
             core,
             witnesses,
             machine: LocalMachine::new(&settings.proc),
+            steps: StepRunner::new(files.exists(state_files::QUORUM_WAIT_MARKER)),
             files,
             tokens: Arc::default(),
             sender,
@@ -177,7 +179,6 @@ impl HaAgent {
             checkpoint_tasks: Default::default(),
             crash_verification: Default::default(),
             repair_outcome: None,
-            steps: Default::default(),
             retries: Default::default(),
             requests: Default::default(),
             report_details: Default::default(),

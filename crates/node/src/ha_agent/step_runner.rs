@@ -56,6 +56,11 @@ fn is_role_change_step(step: FailoverStep) -> bool {
 }
 
 impl StepRunner {
+    /// Creates a runner without steps. An earlier process may have withdrawn the virtual IP.
+    pub fn new(vip_withdrawn: bool) -> Self {
+        Self { vip_withdrawn, ..Self::default() }
+    }
+
     pub fn has_running_step(&self) -> bool {
         !self.running.is_empty()
     }

@@ -43,14 +43,7 @@ pub fn find_writes_in_progress(
     data: &Path,
     next: u64,
 ) -> Result<(WritesInProgress, Vec<CreatedChunk>), String> {
-    let mut writes = WritesInProgress::default();
-    let mut creations = new_chunks::ChunkCreationTracker::default();
-    let tails = select_changelog_tails(data)?;
-    let mut bytes_left = tails.iter().map(|(_, bytes)| bytes).sum();
-    for (path, bytes) in tails.iter().rev() {
-        scan_changelog_tail(path, *bytes, &mut bytes_left, &mut writes, &mut creations)
-            .map_err(|e| format!("{}: {e}", path.display()))?;
-    }
+    let (mut writes, creations) = scan_changelogs(data)?;
     match writes.last_change.filter(|last| last.id + 1 == next) {
         Some(last) => writes
             .locked_chunks
@@ -60,6 +53,33 @@ pub fn find_writes_in_progress(
 
     let created = creations.still_locked_chunks(&writes.locked_chunks);
     Ok((writes, created))
+}
+
+/// Returns the chunks whose locks last beyond the Unix time `at`, according to the changelogs of a
+/// running mfsmaster.
+///
+/// # Errors
+/// Which changelog cannot be read.
+pub fn list_chunks_locked_at(data: &Path, at: u64) -> Result<Vec<u64>, String> {
+    let (mut writes, _) = scan_changelogs(data)?;
+    writes.locked_chunks.retain(|chunk, since| *chunk > 0 && *since + LOCK_TIMEOUT_SECONDS > at);
+    Ok(writes.locked_chunks.into_keys().collect())
+}
+
+/// Collects the writes and the new chunks at the ends of the newest changelogs.
+fn scan_changelogs(
+    data: &Path,
+) -> Result<(WritesInProgress, new_chunks::ChunkCreationTracker), String> {
+    let mut writes = WritesInProgress::default();
+    let mut creations = new_chunks::ChunkCreationTracker::default();
+
+    let tails = select_changelog_tails(data)?;
+    let mut bytes_left = tails.iter().map(|(_, bytes)| bytes).sum();
+    for (path, bytes) in tails.iter().rev() {
+        scan_changelog_tail(path, *bytes, &mut bytes_left, &mut writes, &mut creations)
+            .map_err(|e| format!("{}: {e}", path.display()))?;
+    }
+    Ok((writes, creations))
 }
 
 /// Appends an UNLOCK change for each write that was in progress, or a ROLLBACK if its new chunk

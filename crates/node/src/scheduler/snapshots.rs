@@ -15,14 +15,13 @@ use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, MasterStatu
 use super::context::{JobContext, JobError, failed_at, utc_offset};
 use super::exchange::query_is_expiry_paused;
 use crate::machine::unix_time;
+use crate::settings::ADMIN_SESSION_NAME;
 use crate::{files, warm};
 
 /// The directory and the format of the time are those of `mfsctl snapshot create`, so that
 /// `mfsctl snapshot list` shows both kinds.
 const SNAPSHOT_DIRECTORY: &str = ".snapshots";
 const TIME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
-/// The mount point by which mfsctl knows that a session is not a client's.
-const SESSION_NAME: &str = "/run/mfsctl-admin/mnt";
 /// The master serves nobody while it makes a snapshot. With twice this many inodes, that may last
 /// long enough to cause a failover.
 const MAX_INODES: u32 = 5_000_000;
@@ -57,7 +56,7 @@ pub fn make_snapshot(
     let mut session = FileSystemSession::open(
         stream,
         SessionKind::Root,
-        SESSION_NAME,
+        ADMIN_SESSION_NAME,
         context.config.export_password.as_deref(),
     )?;
     let created = SnapshotSeries::open(context, &mut session, path).and_then(|mut series| {

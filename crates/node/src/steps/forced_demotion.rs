@@ -16,7 +16,7 @@ use drbd_state::{DrbdConnectionState, DrbdDataState};
 
 use super::context::{StepContext, poll_until};
 use super::deadline::record_progress;
-use super::lock::{ROLE_LOCK_FILE, StepLock};
+use super::lock::{ROLE_LOCK_FILE, StepLock, UP_LOCK_FILE};
 use super::{blocking_processes, master_stop, master_unit, replication, vip, volume};
 use crate::corruption;
 use crate::machine::drbd::DrbdResourceState;
@@ -43,22 +43,19 @@ fn find_unblock_command(proc_drbd: &str) -> Option<&'static str> {
 /// # Errors
 /// DRBD is too old for this, or the volume cannot be released. Only a reboot helps then.
 pub fn force_demotion(context: &StepContext) -> Result<(), String> {
-    let proc_drbd = fs::read_to_string(context.settings.proc.join("drbd"))
-        .map_err(|error| format!("/proc/drbd: {error}"))?;
-    let unblock_command = find_unblock_command(&proc_drbd).ok_or(
-        "this release of DRBD cannot drop suspended writes; 8.4.7 or 9.1.7 is needed for that",
-    )?;
-
-    // This runs without the lock, whose holder may be waiting for the volume.
+    // This runs without the role lock, whose holder may be waiting for the volume.
     end_service(context)?;
-    if context.is_primary() {
-        drop_suspended_writes(context, unblock_command)?;
+
+    // A reconnect that is still running would attach the disk again.
+    let _up_lock = acquire_before_deadline(context, UP_LOCK_FILE)?;
+    if is_still_primary(context) {
+        drop_suspended_writes(context)?;
         context.log_demotion("suspended writes dropped");
     }
     record_progress();
 
     // The holder of the lock may have been a step of a promotion.
-    let _lock = StepLock::acquire(&context.settings, ROLE_LOCK_FILE);
+    let _role_lock = acquire_before_deadline(context, ROLE_LOCK_FILE)?;
     end_service(context)?;
     master_stop::stop_master(context)?;
 
@@ -75,6 +72,21 @@ pub fn force_demotion(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
+/// Takes a lock, and fails if this attempt has been abandoned meanwhile.
+fn acquire_before_deadline(context: &StepContext, name: &str) -> Result<StepLock, String> {
+    let lock = StepLock::acquire(&context.settings, name);
+    if context.deadline.has_expired() {
+        return Err("the lock was released after the deadline".to_owned());
+    }
+    Ok(lock)
+}
+
+/// Returns whether DRBD is Primary. While the volume is mounted, a query that fails is repeated.
+fn is_still_primary(context: &StepContext) -> bool {
+    let timeout = if context.is_mounted() { DRBD_TIMEOUT_SECS } else { 0 };
+    poll_until(timeout, || context.is_primary())
+}
+
 /// Removes the virtual IP and kills mfsmaster. A process that waits for the volume exits only
 /// later, but runs no more code of its own.
 fn end_service(context: &StepContext) -> Result<(), String> {
@@ -89,7 +101,13 @@ fn end_service(context: &StepContext) -> Result<(), String> {
 }
 
 /// Disconnects DRBD, and makes all pending and later writes fail without a new data generation.
-fn drop_suspended_writes(context: &StepContext, unblock_command: &str) -> Result<(), String> {
+fn drop_suspended_writes(context: &StepContext) -> Result<(), String> {
+    let proc_drbd = fs::read_to_string(context.settings.proc.join("drbd"))
+        .map_err(|error| format!("/proc/drbd: {error}"))?;
+    let unblock_command = find_unblock_command(&proc_drbd).ok_or(
+        "this release of DRBD cannot drop suspended writes; 8.4.7 or 9.1.7 is needed for that",
+    )?;
+
     change_drbd_state(context, "disconnect --force", |state| {
         state.connection == DrbdConnectionState::StandAlone
     })?;

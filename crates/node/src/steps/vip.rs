@@ -10,6 +10,7 @@ use failover_core::RequestedRole;
 
 use super::client_hold::{self, ClientHold};
 use super::context::{StepContext, poll_until, run_with_timeout};
+use super::orphaned_locks::release_orphaned_locks;
 use crate::neighbours::{self, LocalAddress};
 use crate::state_files::QUORUM_WAIT_MARKER;
 use crate::{connections, files, subprocess};
@@ -155,7 +156,10 @@ pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
     announce_vips(context, 2, MasterPeers::All);
 
     if let Some(hold) = hold {
-        hold.admit(context, &client_hold::wait_for_chunkservers(context));
+        // By the end of this wait, mfsmaster has handled the requests of the old connections.
+        let outcome = client_hold::wait_for_chunkservers(context);
+        release_orphaned_locks(context);
+        hold.admit(context, &outcome);
     }
     Ok(())
 }

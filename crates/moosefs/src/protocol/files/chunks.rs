@@ -13,6 +13,7 @@ use super::{
 };
 use crate::protocol::wire::PayloadReader;
 
+const WRITE_END: SessionMessage = SessionMessage { name: "FUSE_WRITE_CHUNK_END", command: 436 };
 const CHECK: SessionMessage = SessionMessage { name: "FUSE_CHECK", command: 440 };
 const REPAIR: SessionMessage = SessionMessage { name: "FUSE_REPAIR", command: 466 };
 
@@ -183,6 +184,19 @@ impl RepairCounts {
 }
 
 impl FileSystemSession<'_> {
+    /// Releases the write locks of `chunks`, whichever session has taken them.
+    pub fn unlock_chunks(&mut self, chunks: &[u64]) -> Result<(), FilesError> {
+        // With a length of zero, the master ignores the inode and changes no file.
+        let no_inode_or_length = [0; 12];
+        let requests = chunks
+            .iter()
+            .map(|chunk| (WRITE_END, [&chunk.to_be_bytes()[..], &no_inode_or_length].concat()));
+
+        self.send_batch(requests.collect())?
+            .into_iter()
+            .try_for_each(|response| response.map(drop).map_err(FilesError::Status))
+    }
+
     /// Returns a histogram of chunk copies for each of `files`, in order. An entry is `None` if the
     /// inode is not a file or no longer exists.
     pub fn count_copies(
