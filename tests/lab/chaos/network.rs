@@ -83,7 +83,7 @@ pub const NETWORK_FAULTS: &[FaultScenario] = &[
     ),
     network_fault(
         "port-silent-tolerated",
-        "the active master's port is silent for 4 s, with 10 s tolerated",
+        "the active master's port is silent five times for 4 s, with 10 s tolerated",
         Forbidden,
         port_silent_tolerated,
     ),
@@ -170,8 +170,10 @@ fn port_silent(runner: &ChaosRunner, roles: &RolesBeforeFault, seconds: u64) -> 
 fn port_silent_tolerated(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     expect_nothing_moves(runner, &roles.active, || {
         with_ha_setting(runner, "tolerated_silence: 10s", || {
-            silence_ports(runner, &[&roles.active], Duration::from_secs(4))?;
-            runner.sleep_secs(OBSERVATION_SECS);
+            for _ in 0..5 {
+                silence_ports(runner, &[&roles.active], Duration::from_secs(4))?;
+                runner.sleep_secs(OBSERVATION_SECS);
+            }
             Ok(())
         })
     })

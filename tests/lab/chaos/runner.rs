@@ -301,12 +301,14 @@ impl<'a> ChaosRunner<'a> {
             let result = self.inject_and_observe(scenario, &client, &mut outcome);
             let to = unix_time_ms();
 
-            // If the next fault requires a failover, it tests the standby itself. The outage of
-            // this switchover is not attributed to the fault.
+            // If the next fault requires a failover, it tests the standby itself. A series of
+            // network faults shares one switchover, whose outage is not attributed to any fault.
+            let is_standby_tested_later = scenarios.get(at + 1).is_some_and(|next| {
+                next.failover == FailoverExpectation::Required
+                    || (scenario.compares_replicas && next.compares_replicas)
+            });
             if result.is_ok()
-                && scenarios
-                    .get(at + 1)
-                    .is_none_or(|next| next.failover != FailoverExpectation::Required)
+                && !is_standby_tested_later
                 && let Err(violation) = self.verify_healthy_standby_takes_over()
             {
                 outcome.violations.push(violation);
