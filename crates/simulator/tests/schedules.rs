@@ -45,7 +45,7 @@ fn random_schedules_violate_no_invariant() {
 #[test]
 fn rare_schedules_violate_no_invariant() {
     for seed in [
-        29_850, 52_077, 161_336, 187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992,
+        29_850, 44_481, 52_077, 161_336, 187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992,
         610_479, 643_640, 645_397, 688_921, 764_852, 851_023, 882_978, 905_605, 919_052,
     ] {
         assert_no_violation(seed, Simulation::with_stable_schedule);
