@@ -269,6 +269,17 @@ fn claims_are_counted_only_where_they_overlap_and_can_do_harm() {
         assert!(is_close(measure_overlaps(&aside, &other, now).two_masters, expected), "{line}");
     }
 
+    // A diskless Primary can write only through its peer.
+    for (connection, expected) in [("StandAlone", 0.0), ("Connected", 4.0)] {
+        let line =
+            ACTIVE_LINE.replace("Connected ds=UpToDate", &format!("{connection} ds=Diskless"));
+        let diskless = history(repeated_samples(now, 0..8, &line));
+        assert!(
+            is_close(measure_overlaps(&diskless, &other, now).two_primaries, expected),
+            "{line}"
+        );
+    }
+
     cut.unreachable_periods.push((now + Duration::from_secs(1), None));
     let actual = measure_overlaps(&cut, &other, now);
     assert!(

@@ -38,6 +38,12 @@ impl MasterSample {
         self.is_primary() && self.vip && self.listens && self.mounted
     }
 
+    /// Returns false if I/O is frozen, or if DRBD has neither a disk nor a connection.
+    fn can_write(&self) -> bool {
+        let has_no_storage = self.connection == "StandAlone" && self.disks.starts_with("Diskless/");
+        !self.frozen && !has_no_storage
+    }
+
     /// Returns whether the node waits for the quorum: it is Primary with suspended I/O and a
     /// running mfsmaster, but without the virtual IP.
     pub fn is_waiting(&self) -> bool {
@@ -108,7 +114,7 @@ impl MasterHistory {
 pub struct RoleOverlaps {
     /// Both were Primary with I/O running.
     pub two_primaries: f64,
-    /// Both were Primary, but at least one had its I/O frozen and so could change nothing.
+    /// Both were Primary, but at least one could not write.
     pub frozen_primary: f64,
     /// Both had a listening, reachable mfsmaster. A node with frozen I/O and without the virtual IP
     /// does not count, because all other nodes know the master only by that address.
@@ -133,11 +139,13 @@ pub fn measure_overlaps(a: &MasterHistory, b: &MasterHistory, from: Instant) -> 
             &b.intervals_where(from, |l| condition(b, l)),
         )
     };
-    let running = both(&|_, l| l.is_primary() && !l.frozen);
+    let running = both(&|_, l| l.is_primary() && l.can_write());
     RoleOverlaps {
         two_primaries: running,
         frozen_primary: both(&|_, l| l.is_primary()) - running,
-        two_masters: both(&|h, l| l.listens && (l.vip || !l.frozen) && h.was_reachable_at(l.at)),
+        two_masters: both(&|h, l| {
+            l.listens && (l.vip || l.can_write()) && h.was_reachable_at(l.at)
+        }),
         two_addresses: both(&|h, l| l.vip && h.was_reachable_at(l.at)),
     }
 }
