@@ -26,6 +26,7 @@ const REQUEST_NAMES: &[(u32, &str)] = &[
     (410, "FUSE_SETATTR"),
     (418, "FUSE_MKDIR"),
     (428, "FUSE_READDIR"),
+    (436, "FUSE_WRITE_CHUNK_END"),
     (438, "FUSE_APPEND_SLICE"),
     (440, "FUSE_CHECK"),
     (442, "FUSE_GETTRASHTIME"),

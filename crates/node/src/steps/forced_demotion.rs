@@ -25,7 +25,7 @@ use crate::machine::drbd::DrbdResourceState;
 const DRBD_TIMEOUT_SECS: u64 = 15;
 
 /// Returns the subcommand of `drbdadm` that makes a diskless Primary fail its suspended writes, if
-/// the release in this text of `/proc/drbd` has one. Before 8.4.7, `resume-io` needs the disk.
+/// the release in this text of `/proc/drbd` has one. Before 8.4.7, `resume-io` may need a disk.
 fn find_unblock_command(proc_drbd: &str) -> Option<&'static str> {
     let version = proc_drbd.lines().find_map(|line| line.strip_prefix("version: "))?;
     let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|n| n.parse().ok());

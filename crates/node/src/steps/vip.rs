@@ -156,10 +156,11 @@ pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
     announce_vips(context, 2, MasterPeers::All);
 
     if let Some(hold) = hold {
-        // By the end of this wait, mfsmaster has handled the requests of the old connections.
-        let outcome = client_hold::wait_for_chunkservers(context);
+        // mfsmaster notices only now that its old connections are closed, so its first list of
+        // chunkservers may be outdated.
+        client_hold::wait_for_chunkservers(context);
         release_orphaned_locks(context);
-        hold.admit(context, &outcome);
+        hold.admit(context, &client_hold::wait_for_chunkservers(context));
     }
     Ok(())
 }
