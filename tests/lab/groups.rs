@@ -74,7 +74,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new(
         "network-faults",
         SEVEN_NODES,
-        &[START, network::PORT_SCENARIOS, network::SWITCH_SCENARIOS, network::TIMER_SCENARIOS],
+        &[START, network::SILENCE_SCENARIOS, network::TIMER_SCENARIOS],
     )
     .timed(),
     ScenarioGroup::new(
@@ -86,14 +86,14 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new(
         "network-faults-drbd9",
         SEVEN_NODES,
-        &[START, drbd9::VERSION_CHECK, network::PORT_SCENARIOS, network::SWITCH_SCENARIOS],
+        &[START, drbd9::VERSION_CHECK, network::SILENCE_SCENARIOS],
     )
     .requires(KERNEL_ENV_VAR)
     .timed(),
     ScenarioGroup::new(
         "network-faults-three-machines",
         inventory!("three-machines"),
-        &[START, network::PORT_SCENARIOS, network::SWITCH_SCENARIOS],
+        &[START, network::SILENCE_SCENARIOS],
     )
     .timed(),
     ScenarioGroup::new("switchover", SMALL, &[START, switchover::SCENARIOS]),

@@ -74,20 +74,37 @@ fn build_recorder() -> Vec<u8> {
     fs::read(program).unwrap()
 }
 
-/// Returns the time from `since` until the next record of the running chaos load was acknowledged,
-/// according to its log on `writer`. Waits for that record if necessary.
-pub fn time_to_next_record(
+/// A kind of operation in the recorder's log.
+#[derive(Clone, Copy)]
+pub enum OperationKind {
+    /// A synced write, which needs the master and the chunkservers.
+    Write,
+    /// A rename, which needs only the master.
+    Rename,
+}
+
+/// Returns the time from `since` until the next operation of the running chaos load was
+/// acknowledged, according to its log on `writer`. Waits for that operation if necessary.
+pub fn time_to_next_operation(
     world: &LabWorld,
     writer: &str,
+    kind: OperationKind,
     since: Instant,
     timeout_secs: u64,
 ) -> Result<Duration, String> {
+    let letter = match kind {
+        OperationKind::Write => 'r',
+        OperationKind::Rename => 'm',
+    };
+
     // All times are in milliseconds since 1970. The last line is the current time.
-    let print_times = r#"awk '$1 == "T" { began = $2 } /^A r / { printf "%.0f\n", began + $5 }' \
-        "$(ls /root/chaos-*.log | tail -n 1)" && date +%s%3N"#;
+    let print_times = format!(
+        r#"awk '$1 == "T" {{ began = $2 }} /^A {letter} / {{ printf "%.0f\n", began + $5 }}' \
+        "$(ls /root/chaos-*.log | tail -n 1)" && date +%s%3N"#
+    );
 
     loop {
-        let (code, output) = world.try_sh(writer, print_times, 60);
+        let (code, output) = world.try_sh(writer, &print_times, 60);
         let elapsed = since.elapsed();
         let times = output.lines().filter_map(|line| line.parse::<u64>().ok());
         let mut times: Vec<Duration> = times.map(Duration::from_millis).collect();
@@ -103,7 +120,9 @@ pub fn time_to_next_record(
         }
 
         if elapsed > Duration::from_secs(timeout_secs) {
-            return Err(format!("{writer}: no record within {timeout_secs} s (exit {code})"));
+            return Err(format!(
+                "{writer}: nothing was acknowledged within {timeout_secs} s (exit {code})"
+            ));
         }
         std::thread::sleep(Duration::from_secs(2));
     }

@@ -4,6 +4,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::client::OperationKind::{self, Rename, Write};
 use super::runner::FailoverExpectation::{self, Allowed, Forbidden, Required};
 use super::runner::{
     ChaosRunner, FaultInjector, FaultScenario, MASTERS, RolesBeforeFault, WITNESSES,
@@ -32,13 +33,16 @@ const FENCE_WAIT_SECS: u64 = 10;
 const FLAP_LENGTHS_MS: [u64; 10] = [500, 1500, 2000, 2500, 3000, 4000, 9000, 1000, 6000, 3500];
 const FLAP_PERIOD: Duration = Duration::from_secs(12);
 
-pub const PORT_SCENARIOS: &[LabScenario] = &[("silent_port_causes_no_reset", |world| {
-    assert_survives(world, &["port-silent-4s", "port-silent-60s"])
-})];
-
-pub const SWITCH_SCENARIOS: &[LabScenario] = &[("silent_switch_only_delays_clients", |world| {
-    assert_survives(world, &["switch-silent-25s", "switch-silent-90s"])
-})];
+pub const SILENCE_SCENARIOS: &[LabScenario] =
+    &[("silent_port_or_switch_causes_no_reset", |world| {
+        let faults = [
+            "port-silent-4s",
+            "port-silent-60s",
+            "switch-silent-25s",
+            "switch-silent-90s-metadata",
+        ];
+        assert_survives(world, &faults)
+    })];
 
 /// The scenarios that `network-faults` runs, but not its variants for other clusters.
 pub const TIMER_SCENARIOS: &[LabScenario] = &[
@@ -91,13 +95,25 @@ pub const NETWORK_FAULTS: &[FaultScenario] = &[
         "switch-silent-25s",
         "the whole switch is silent for 25 s",
         Allowed,
-        |runner, _| switch_silent(runner, 25),
+        |runner, _| switch_silent(runner, &[], 25, Write),
     ),
     network_fault(
         "switch-silent-90s",
         "the whole switch is silent for 90 s",
         Allowed,
-        |runner, _| switch_silent(runner, 90),
+        |runner, _| switch_silent(runner, &[], 90, Write),
+    ),
+    network_fault(
+        "switch-silent-90s-metadata",
+        "the whole switch is silent for 90 s; the limit applies to what needs only the master",
+        Allowed,
+        |runner, _| switch_silent(runner, &[], 90, Rename),
+    ),
+    network_fault(
+        "switch-silent-90s-baseline",
+        "all ports but the masters' are silent for 90 s, so that only MooseFS reacts",
+        Forbidden,
+        |runner, _| switch_silent(runner, &MASTERS, 90, Write),
     ),
     network_fault(
         "port-flaps",
@@ -179,20 +195,41 @@ fn port_silent_tolerated(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
     })
 }
 
-fn switch_silent(runner: &ChaosRunner, seconds: u64) -> InjectionResult {
-    let nodes = &runner.world.lab().spec().nodes;
-    let nodes: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+/// Silences all ports but those of `spared`, and requires that operations of `limited_kind`
+/// continue in time.
+fn switch_silent(
+    runner: &ChaosRunner,
+    spared: &[&str],
+    seconds: u64,
+    limited_kind: OperationKind,
+) -> InjectionResult {
+    let nodes = runner.world.lab().spec().nodes.iter().map(|node| node.name.as_str());
+    let nodes: Vec<&str> = nodes.filter(|node| !spared.contains(node)).collect();
 
     expect_no_reset(runner, &MASTERS, || {
         let returned_at = silence_ports(runner, &nodes, Duration::from_secs(seconds))?;
+        let delay_of = |kind| time_to_next(runner, kind, returned_at);
 
         // A login would take the processor from the recovery that is being measured.
         thread::sleep(CLIENT_LIMIT);
-        let writer = runner.layout.writer;
-        let delay =
-            client::time_to_next_record(runner.world, writer, returned_at, RECOVERY_TIMEOUT_SECS)?;
-        check_delay("the client continued", delay, CLIENT_LIMIT)
+        let rename_delay = delay_of(Rename)?;
+        let write_delay = delay_of(Write)?;
+        println!("  first rename after {rename_delay:.1?}, first write after {write_delay:.1?}");
+
+        match limited_kind {
+            Rename => check_delay("renames continued", rename_delay, CLIENT_LIMIT),
+            Write => check_delay("writes continued", write_delay, CLIENT_LIMIT),
+        }
     })
+}
+
+fn time_to_next(
+    runner: &ChaosRunner,
+    kind: OperationKind,
+    since: Instant,
+) -> Result<Duration, String> {
+    let writer = runner.layout.writer;
+    client::time_to_next_operation(runner.world, writer, kind, since, RECOVERY_TIMEOUT_SECS)
 }
 
 /// Silences the same port ten times, even if the service moves to the other master.
@@ -288,7 +325,13 @@ fn forced_while_waiting(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injec
 
         let run = run_mfsctl(runner, &["failover", "--force", "--dead", &roles.standby, "--yes"])?;
         println!("  the forced failover took {:.1?}", run.elapsed);
-        client::time_to_next_record(runner.world, runner.layout.writer, Instant::now(), 60)
+        client::time_to_next_operation(
+            runner.world,
+            runner.layout.writer,
+            Write,
+            Instant::now(),
+            60,
+        )
     };
 
     expect_no_reset(runner, &[active], || {
