@@ -155,6 +155,23 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_carrier_is_a_fault_if_drbd_would_not_notice_it() {
+        let mut world = StepFixture::new();
+        assert!(render_step(&world, "keepalived-config").contains("dont_track_primary"));
+
+        let own_address = world.cluster.node("node1").unwrap().address;
+        let addresses = &mut world.facts_mut("node1").network.addresses;
+        let mut second = addresses.iter().find(|a| a.address == own_address).unwrap().clone();
+        second.interface = "clients0".to_owned();
+        second.address = (u32::from(own_address) + 100).into();
+        addresses.push(second);
+        world.cluster.vip.interface = Some("clients0".to_owned());
+
+        let text = render_step(&world, "keepalived-config");
+        assert!(text.contains("interface clients0") && !text.contains("dont_track"), "{text}");
+    }
+
+    #[test]
     fn a_password_needs_whole_seconds() {
         let mut world = fixture_tolerating(5000);
         world.cluster.keepalived.password = Some(Secret::new("vrrp-pw8"));

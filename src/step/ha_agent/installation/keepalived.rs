@@ -143,8 +143,14 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
         down_timer: can_use_down_timer(view),
     };
     let timers = VrrpTimers::derive(cluster, features);
+
+    // If DRBD uses another interface, only keepalived's fault demotes a master without carrier.
+    let drbd_interface = view.facts.network.interface_of(node.address);
+    let ignores_carrier = drbd_interface == Some(interface.as_str());
+
     let context = json!({
         "node": node.name,
+        "ignores_carrier": ignores_carrier,
         "track_file": track_file,
         "script": ha_layout::HA_VRRP,
         "dummy_device": dummy_device,
