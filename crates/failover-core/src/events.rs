@@ -80,6 +80,8 @@ pub enum RefusalReason {
     Paused,
     /// A promotion or a demotion is in progress, in this process or in another.
     Busy,
+    /// This Primary waits for a quorum.
+    WaitingForQuorum,
     /// An operator has stopped this node.
     StoppedByOperator,
     /// No operator has stopped this node.
@@ -105,6 +107,7 @@ impl RefusalReason {
             Self::Paused => "refused: automatic failover is paused",
             Self::Busy => "refused: a promotion or demotion is in progress",
             Self::StoppedByOperator => "refused: this node is stopped on purpose",
+            Self::WaitingForQuorum => "refused: this node waits for a quorum",
             Self::NotStopped => "refused: this node is not stopped on purpose",
             Self::NoSwitchover => "refused: there is no switchover",
             Self::NotRolledBack => "refused: the disk of this node was not rolled back",

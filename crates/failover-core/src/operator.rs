@@ -94,8 +94,12 @@ impl FailoverCore {
                 require(self.is_disk_rolled_back(), RefusalReason::NotRolledBack)?;
                 require(self.can_repair_rollback(observed), RefusalReason::Busy)
             }
+            // A pause freezes the health, so the node could not be elected after its wait.
+            OperatorCommand::Hold(_) => require(
+                self.runtime.healthy || !observed.are_writes_suspended(),
+                RefusalReason::WaitingForQuorum,
+            ),
             OperatorCommand::EndSwitchover
-            | OperatorCommand::Hold(_)
             | OperatorCommand::ReleaseHold
             | OperatorCommand::ClearFault => Ok(()),
         }
@@ -342,6 +346,16 @@ mod tests {
             [CoreAction::Report(StatusEvent::CommandRefused(reason))]
         );
         assert_eq!(state(core), before);
+    }
+
+    #[test]
+    fn a_master_that_has_left_the_election_to_wait_cannot_be_paused() {
+        assert_refused(
+            &mut FailoverCore::default(),
+            without_peer(DrbdRole::Primary),
+            OperatorCommand::Hold(60_000),
+            RefusalReason::WaitingForQuorum,
+        );
     }
 
     #[test]

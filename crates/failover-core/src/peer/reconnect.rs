@@ -37,7 +37,7 @@ impl FailoverCore {
 
         let due_at =
             *self.peer.next_reconnect_at.get_or_insert(self.now + FIRST_RECONNECT_DELAY_MS);
-        if self.is_paused() {
+        if self.is_paused() && !self.is_waiting_for_quorum() {
             self.peer.standalone_query = None;
             return;
         }
@@ -46,7 +46,7 @@ impl FailoverCore {
             self.peer.standalone_query = None;
             if cause == StandAloneCause::Refused && self.is_waiting_for_quorum() {
                 self.force_demotion(ForcedDemotionCause::ConnectionRefused);
-            } else if self.should_reconnect(cause) {
+            } else if !self.is_paused() && self.should_reconnect(cause) {
                 self.reconnect_drbd();
             }
             return;

@@ -332,6 +332,7 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
 /// Runs `mfs-ha stop-all`, which follows the end of keepalived. At a shutdown, DRBD and the network
 /// are still up then.
 fn run_stop_all(settings: &HaSettings) -> ExitCode {
+    end_pause_if_it_blocks_shutdown(settings);
     demote_unless_paused(settings);
 
     if is_shutting_down() {
@@ -343,6 +344,22 @@ fn run_stop_all(settings: &HaSettings) -> ExitCode {
         }
     }
     ExitCode::SUCCESS
+}
+
+/// Ends a pause at a shutdown while writes are suspended. Only a forced demotion can then stop
+/// mfsmaster and unmount the volume.
+fn end_pause_if_it_blocks_shutdown(settings: &HaSettings) {
+    let files = StateFiles::new(settings);
+    if files.active_pause(uptime_ms() / 1000).is_none() {
+        return;
+    }
+
+    let mut machine = LocalMachine::new(&settings.proc);
+    let drbd_state = machine.read_drbd_state(settings);
+    if machine.observe(settings, &drbd_state).are_writes_suspended() && is_shutting_down() {
+        files.remove("hold");
+        files.remove("restarting");
+    }
 }
 
 fn is_shutting_down() -> bool {

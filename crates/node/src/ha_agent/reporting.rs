@@ -274,15 +274,18 @@ impl HaAgent {
     /// the votes. Removes its marker when the node serves again or has released the volume.
     pub(super) fn track_quorum_wait(&self) {
         let observed = self.observed;
-        let has_lasted = |lost_at| uptime_ms() >= lost_at + CLIENT_TIMEOUT_MS;
-
         if !observed.are_writes_suspended() {
             if observed.has_vip || !observed.mounted {
                 self.files.update_value(QUORUM_WAIT_MARKER, None);
             }
-        } else if self.core.is_fence_pending()
-            && self.core.runtime.peer_lost_at.is_some_and(has_lasted)
-        {
+            return;
+        }
+
+        // The clients were already waiting while DRBD tolerated the silence.
+        let remaining = CLIENT_TIMEOUT_MS.saturating_sub(self.settings.tolerated_silence_ms);
+        let have_clients_timed_out =
+            self.core.runtime.peer_lost_at.is_some_and(|at| uptime_ms() >= at + remaining);
+        if have_clients_timed_out && self.core.is_fence_pending() && !observed.has_vip {
             self.report_quorum_wait();
         }
     }

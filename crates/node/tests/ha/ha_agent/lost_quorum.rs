@@ -320,3 +320,20 @@ fn stay_down_ends_the_wait_with_a_forced_demotion() {
     expect_clean_standby(&node);
     node.expect_code("run/why", UnhealthyReason::StoppedByOperator);
 }
+
+#[test]
+fn shutdown_ends_the_wait_even_during_a_hold() {
+    let (witnesses, node, _agent) = start_active_master(UNLIMITED_WAIT);
+    assert_exit_status(&node, &["hold", "600", "new switch"], 0);
+    let handler = begin_quorum_wait(&witnesses, &node);
+
+    let systemctl = node
+        .read("bin/systemctl")
+        .replace("-q)", "is-system-running) echo stopping; exit 1 ;;\n-q)");
+    node.write("bin/systemctl", &systemctl);
+    let _stop_all = node.spawn_ha(&["stop-all"]);
+
+    expect_handler_status(&node, handler, 1);
+    complete_detach(&node);
+    expect_clean_standby(&node);
+}
