@@ -100,15 +100,27 @@ pub struct ClusterLayout {
     pub reader: &'static str,
     pub chunkservers: [&'static str; 3],
     pub vip: &'static str,
+    /// The time by which a write may exceed the outage because a chunkserver fails with its master.
+    pub chunkserver_slack_secs: f64,
 }
 
 impl ClusterLayout {
-    const SEVEN_NODES: Self =
-        Self { writer: WRITER_NODE, reader: READER_NODE, chunkservers: WITNESSES, vip: VIP };
+    const SEVEN_NODES: Self = Self {
+        writer: WRITER_NODE,
+        reader: READER_NODE,
+        chunkservers: WITNESSES,
+        vip: VIP,
+        chunkserver_slack_secs: 0.0,
+    };
     /// The layout of `three-machines.yaml`, which suits only faults that name no other node than
     /// the masters.
-    const THREE_MACHINES: Self =
-        Self { writer: "cl", reader: "cl", chunkservers: ["m1", "m2", "cs"], vip: "172.16.24.47" };
+    const THREE_MACHINES: Self = Self {
+        writer: "cl",
+        reader: "cl",
+        chunkservers: ["m1", "m2", "cs"],
+        vip: "172.16.24.47",
+        chunkserver_slack_secs: 10.0,
+    };
 
     fn of(world: &LabWorld) -> Self {
         match world.lab().spec().node(WRITER_NODE) {
@@ -510,6 +522,7 @@ impl<'a> ChaosRunner<'a> {
                     + OPERATION_SLACK_SECS
                     + retry_slack
                     + scenario.extra_slack_secs
+                    + self.layout.chunkserver_slack_secs
             {
                 outcome.violations.push(format!(
                     "an operation took {:.1} s, the gap {:.1} s",
