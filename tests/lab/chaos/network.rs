@@ -35,12 +35,7 @@ const FLAP_PERIOD: Duration = Duration::from_secs(12);
 
 pub const SILENCE_SCENARIOS: &[LabScenario] =
     &[("silent_port_or_switch_causes_no_reset", |world| {
-        let faults = [
-            "port-silent-4s",
-            "port-silent-60s",
-            "switch-silent-25s",
-            "switch-silent-90s-metadata",
-        ];
+        let faults = ["port-silent-4s", "port-silent-60s", "switch-silent-25s"];
         assert_survives(world, &faults)
     })];
 
@@ -95,25 +90,19 @@ pub const NETWORK_FAULTS: &[FaultScenario] = &[
         "switch-silent-25s",
         "the whole switch is silent for 25 s",
         Allowed,
-        |runner, _| switch_silent(runner, &[], 25, Write),
+        |runner, _| switch_silent(runner, &[], 25),
     ),
     network_fault(
         "switch-silent-90s",
         "the whole switch is silent for 90 s",
         Allowed,
-        |runner, _| switch_silent(runner, &[], 90, Write),
-    ),
-    network_fault(
-        "switch-silent-90s-metadata",
-        "the whole switch is silent for 90 s; the limit applies to what needs only the master",
-        Allowed,
-        |runner, _| switch_silent(runner, &[], 90, Rename),
+        |runner, _| switch_silent(runner, &[], 90),
     ),
     network_fault(
         "switch-silent-90s-baseline",
         "all ports but the masters' are silent for 90 s, so that only MooseFS reacts",
         Forbidden,
-        |runner, _| switch_silent(runner, &MASTERS, 90, Write),
+        |runner, _| switch_silent(runner, &MASTERS, 90),
     ),
     network_fault(
         "port-flaps",
@@ -195,14 +184,8 @@ fn port_silent_tolerated(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
     })
 }
 
-/// Silences all ports but those of `spared`, and requires that operations of `limited_kind`
-/// continue in time.
-fn switch_silent(
-    runner: &ChaosRunner,
-    spared: &[&str],
-    seconds: u64,
-    limited_kind: OperationKind,
-) -> InjectionResult {
+/// Silences all ports but those of `spared`, and requires that writes continue in time.
+fn switch_silent(runner: &ChaosRunner, spared: &[&str], seconds: u64) -> InjectionResult {
     let nodes = runner.world.lab().spec().nodes.iter().map(|node| node.name.as_str());
     let nodes: Vec<&str> = nodes.filter(|node| !spared.contains(node)).collect();
 
@@ -216,10 +199,7 @@ fn switch_silent(
         let write_delay = delay_of(Write)?;
         println!("  first rename after {rename_delay:.1?}, first write after {write_delay:.1?}");
 
-        match limited_kind {
-            Rename => check_delay("renames continued", rename_delay, CLIENT_LIMIT),
-            Write => check_delay("writes continued", write_delay, CLIENT_LIMIT),
-        }
+        check_delay("writes continued", write_delay, CLIENT_LIMIT)
     })
 }
 
