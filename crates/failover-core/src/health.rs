@@ -13,6 +13,9 @@ use crate::timeouts::{
 
 /// The number of consecutive ticks with the same result that change the node's health.
 const CHECKS_TO_CHANGE_HEALTH: u32 = 2;
+/// The number of ticks after which a standby is healthy again after a network outage. A Primary
+/// that has waited for the same network is elected first, so that the service does not move.
+const CHECKS_AFTER_LOST_QUORUM: u32 = 8;
 
 /// Returns the first problem whose condition is true.
 fn first_problem(checks: &[(bool, HealthProblem)]) -> Option<HealthProblem> {
@@ -21,7 +24,7 @@ fn first_problem(checks: &[(bool, HealthProblem)]) -> Option<HealthProblem> {
 
 impl FailoverCore {
     /// Updates the health that keepalived reads. Two consecutive ticks with a problem make the node
-    /// unhealthy, and two without one make it healthy again.
+    /// unhealthy, and normally two without one make it healthy again.
     pub(crate) fn update_health(&mut self) {
         // The health is frozen during a pause, so that keepalived neither elects nor drops a node
         // for a condition that exists only then.
@@ -37,20 +40,26 @@ impl FailoverCore {
 
             if self.failed_checks >= CHECKS_TO_CHANGE_HEALTH && self.runtime.healthy {
                 self.emit(CoreAction::Report(StatusEvent::BecameUnhealthy(problem)));
+                self.has_standby_lost_quorum =
+                    problem == HealthProblem::NoQuorum && !self.observed.is_primary();
                 self.set_healthy(false);
             }
         } else {
             self.failed_checks = 0;
             self.passed_checks = self.passed_checks.saturating_add(1);
 
-            if self.passed_checks >= CHECKS_TO_CHANGE_HEALTH {
+            let gives_way = self.has_standby_lost_quorum && !self.holds_votes();
+            let required_checks =
+                if gives_way { CHECKS_AFTER_LOST_QUORUM } else { CHECKS_TO_CHANGE_HEALTH };
+            if self.passed_checks >= required_checks {
+                self.has_standby_lost_quorum = false;
                 self.set_healthy(true);
             }
         }
     }
 
     /// Makes a Primary healthy at once when its wait for a quorum is over, so that it is elected
-    /// before its standby, which needs two ticks.
+    /// before its standby.
     pub(crate) fn restore_health_after_wait(&mut self) {
         if self.observed.is_primary() && !self.is_paused() && self.health_problem().is_none() {
             self.set_healthy(true);

@@ -166,6 +166,8 @@ pub struct FailoverCore {
     failed_checks: u32,
     /// The number of consecutive ticks without a health problem.
     passed_checks: u32,
+    /// Whether this node is unhealthy because it lost its quorum as the standby.
+    has_standby_lost_quorum: bool,
     /// Since when keepalived has taken no part in elections although this standby is healthy.
     keepalived_stuck_since: Option<Millis>,
     next_keepalived_restart_at: Millis,
@@ -225,8 +227,9 @@ impl FailoverCore {
         self.expire_forced_votes();
 
         match event {
-            CoreEvent::Tick if self.runtime.is_demotion_forced => self.advance_forced_demotion(),
-            CoreEvent::DrbdChanged if self.runtime.is_demotion_forced => {}
+            CoreEvent::Tick | CoreEvent::DrbdChanged if self.runtime.is_demotion_forced => {
+                self.advance_forced_demotion()
+            }
             CoreEvent::Tick => self.on_tick(),
             CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => {
                 self.monitor_peer_and_take_drbd_down_if_unsafe()

@@ -307,10 +307,11 @@ mod tests {
         );
     }
 
-    /// mfsctl derives `SETTLE` from the advert interval, and always writes it.
+    /// mfsctl always writes `SETTLE` and `WAIT_FOR_QUORUM`.
     #[test]
     fn default_timeouts_are_those_of_the_simulator() {
-        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 SETTLE=6").unwrap();
+        let settings =
+            HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 SETTLE=6 WAIT_FOR_QUORUM=yes").unwrap();
         assert_eq!(core_timeouts(&settings), FailoverTimeouts::default());
     }
 }

@@ -518,6 +518,7 @@ impl Simulation {
         let requirements = [
             (
                 call.is_demotion_forced
+                    && !observed.is_connected()
                     && matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged)
                     && distrusts_disk(persistent) != distrusts_disk(&call.persistent),
                 "takes its own detach for a failed disk",

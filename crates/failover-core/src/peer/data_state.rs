@@ -26,7 +26,7 @@ impl FailoverCore {
     /// The data are outdated if the local disk fails while the peer's disk has all data and may
     /// continue: right after that, no votes show yet whose data are newer. They are also outdated
     /// if DRBD reports so, which DRBD 8 forgets when it connects to a diskless peer.
-    pub(super) fn track_data_state(&mut self) {
+    pub(crate) fn track_data_state(&mut self) {
         let observed = self.observed;
         let current = match observed.disk {
             DrbdDiskState::Diskless => LocalDataState::Diskless,

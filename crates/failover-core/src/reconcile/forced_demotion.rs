@@ -22,6 +22,11 @@ impl FailoverCore {
     /// Withdraws this node from the vote and from the election, and starts the forced demotion
     /// unless it is running. Another process may have begun it.
     pub(crate) fn advance_forced_demotion(&mut self) {
+        // The demotion disconnects before it detaches, so until then a missing disk has failed.
+        if self.observed.is_connected() {
+            self.track_data_state();
+        }
+
         self.refuse_pending_fence();
         self.set_healthy(false);
         self.publish_serving();
