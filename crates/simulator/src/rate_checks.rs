@@ -10,10 +10,6 @@ use crate::{MACHINE_NAMES, Simulation};
 const MAX_QUERIES_PER_MINUTE: (u32, u32) = (70, 5);
 /// The limit at any time, and the limit once the cluster has been healthy for two minutes.
 const MAX_STATE_WRITES_PER_MINUTE: (u32, u32) = (15, 2);
-/// Each loss of the peer must record the votes, the revisions of late witnesses, and the release.
-const STATE_WRITES_PER_FAULT: u32 = 3;
-/// The number of faults in a minute that [`MAX_STATE_WRITES_PER_MINUTE`] allows for.
-const USUAL_FAULTS_PER_MINUTE: u32 = 4;
 
 /// Counts one master's queries and writes of its persistent state.
 #[derive(Default)]
@@ -21,8 +17,6 @@ pub struct ActionRates {
     /// When the current minute began, and how many queries and writes it has had.
     minute: (Millis, u32, u32),
     peer_queries: u32,
-    /// The number of faults that were over when the current minute began.
-    earlier_faults: u32,
     pub last_unhealthy_at: Millis,
     last_query_id: u64,
     /// The id of a pending query that requests no vote, and whether a witness has answered it yet.
@@ -58,7 +52,6 @@ impl Simulation {
         if now > rates.minute.0 + 60_000 {
             rates.minute = (now, 0, 0);
             rates.peer_queries = 0;
-            rates.earlier_faults = self.fault_count - self.active_faults;
         }
 
         let mut too_soon = false;
@@ -91,16 +84,12 @@ impl Simulation {
         let calm = self.active_faults == 0
             && minute_began > rates.last_unhealthy_at.max(self.last_fault_change_at) + 60_000;
         let limit = |(always, when_calm)| if calm { when_calm } else { always };
-        let extra_faults =
-            (self.fault_count - rates.earlier_faults).saturating_sub(USUAL_FAULTS_PER_MINUTE);
-        let max_writes = limit(MAX_STATE_WRITES_PER_MINUTE) + extra_faults * STATE_WRITES_PER_FAULT;
-
         if too_soon || queries.max(rates.peer_queries) > limit(MAX_QUERIES_PER_MINUTE) {
             self.record_violation(
                 ViolationKind::ExcessiveActivity,
                 &format!("{} asks the witnesses too often", MACHINE_NAMES[node]),
             );
-        } else if writes > max_writes {
+        } else if writes > limit(MAX_STATE_WRITES_PER_MINUTE) {
             self.record_violation(
                 ViolationKind::ExcessiveActivity,
                 &format!("{} writes its notes too often", MACHINE_NAMES[node]),

@@ -100,27 +100,15 @@ pub struct ClusterLayout {
     pub reader: &'static str,
     pub chunkservers: [&'static str; 3],
     pub vip: &'static str,
-    /// The time by which a write may exceed the outage because a chunkserver fails with its master.
-    pub chunkserver_slack_secs: f64,
 }
 
 impl ClusterLayout {
-    const SEVEN_NODES: Self = Self {
-        writer: WRITER_NODE,
-        reader: READER_NODE,
-        chunkservers: WITNESSES,
-        vip: VIP,
-        chunkserver_slack_secs: 0.0,
-    };
+    const SEVEN_NODES: Self =
+        Self { writer: WRITER_NODE, reader: READER_NODE, chunkservers: WITNESSES, vip: VIP };
     /// The layout of `three-machines.yaml`, which suits only faults that name no other node than
     /// the masters.
-    const THREE_MACHINES: Self = Self {
-        writer: "cl",
-        reader: "cl",
-        chunkservers: ["m1", "m2", "cs"],
-        vip: "172.16.24.47",
-        chunkserver_slack_secs: 10.0,
-    };
+    const THREE_MACHINES: Self =
+        Self { writer: "cl", reader: "cl", chunkservers: ["m1", "m2", "cs"], vip: "172.16.24.47" };
 
     fn of(world: &LabWorld) -> Self {
         match world.lab().spec().node(WRITER_NODE) {
@@ -313,14 +301,12 @@ impl<'a> ChaosRunner<'a> {
             let result = self.inject_and_observe(scenario, &client, &mut outcome);
             let to = unix_time_ms();
 
-            // If the next fault requires a failover, it tests the standby itself. A series of
-            // network faults shares one switchover, whose outage is not attributed to any fault.
-            let is_standby_tested_later = scenarios.get(at + 1).is_some_and(|next| {
-                next.failover == FailoverExpectation::Required
-                    || (scenario.compares_replicas && next.compares_replicas)
-            });
+            // If the next fault requires a failover, it tests the standby itself. The outage of
+            // this switchover is not attributed to the fault.
             if result.is_ok()
-                && !is_standby_tested_later
+                && scenarios
+                    .get(at + 1)
+                    .is_none_or(|next| next.failover != FailoverExpectation::Required)
                 && let Err(violation) = self.verify_healthy_standby_takes_over()
             {
                 outcome.violations.push(violation);
@@ -522,7 +508,6 @@ impl<'a> ChaosRunner<'a> {
                     + OPERATION_SLACK_SECS
                     + retry_slack
                     + scenario.extra_slack_secs
-                    + self.layout.chunkserver_slack_secs
             {
                 outcome.violations.push(format!(
                     "an operation took {:.1} s, the gap {:.1} s",

@@ -143,9 +143,7 @@ pub fn measure_overlaps(a: &MasterHistory, b: &MasterHistory, from: Instant) -> 
     RoleOverlaps {
         two_primaries: running,
         frozen_primary: both(&|_, l| l.is_primary()) - running,
-        two_masters: both(&|h, l| {
-            l.listens && (l.vip || l.can_write()) && h.was_reachable_at(l.at)
-        }),
+        two_masters: both(&|h, l| l.listens && (l.vip || !l.frozen) && h.was_reachable_at(l.at)),
         two_addresses: both(&|h, l| l.vip && h.was_reachable_at(l.at)),
     }
 }
