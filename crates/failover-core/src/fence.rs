@@ -6,7 +6,7 @@ use crate::events::{ForcedDemotionCause, StatusEvent};
 use crate::messages::CoreAction;
 use crate::observation::Millis;
 use crate::timeouts::{
-    FENCE_REFUSAL_CACHE_MS, MIN_FENCE_CLAIM_TIMEOUT_MS, STANDBY_CLAIM_INTERVAL_MS,
+    CLAIM_REPEAT_INTERVAL_MS, FENCE_REFUSAL_CACHE_MS, MIN_FENCE_CLAIM_TIMEOUT_MS,
 };
 use crate::votes::{AT_ONCE, QueryPurpose};
 use crate::witness_set::{VoteTally, VoteToken};
@@ -21,6 +21,8 @@ pub(crate) struct PendingFence {
     /// The deadline has passed, or the disk has failed. The votes that this claim has collected are
     /// being released, and must not count any more.
     expired: bool,
+    /// An earlier claim for the same fence request has expired.
+    has_waited: bool,
 }
 
 impl FailoverCore {
@@ -83,6 +85,7 @@ impl FailoverCore {
             deadline: self.now + self.timeouts.fence,
             retry_due: false,
             expired: false,
+            has_waited: self.is_waiting_for_quorum(),
         });
 
         let not_before = if self.observed.is_primary() {
@@ -133,8 +136,9 @@ impl FailoverCore {
             return self.wait_for_quorum_or_step_down();
         }
 
-        let may_repeat = self.observed.is_primary()
-            || self.now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
+        let is_urgent = self.observed.is_primary() && !fence.has_waited;
+        let may_repeat =
+            is_urgent || self.now >= self.votes.last_claim_at + CLAIM_REPEAT_INTERVAL_MS;
         if !is_retry_due && may_repeat {
             is_retry_due = self.take_refused_fence_claim();
         }
@@ -168,8 +172,12 @@ impl FailoverCore {
             |fence: &&mut PendingFence| fence.token == token && (is_held || !fence.expired);
         let Some(fence) = self.pending_fence.as_mut().filter(awaits_claim) else {
             // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that
-            // nobody needs could outlive a disk that fails next.
-            return self.abandon_claim(token);
+            // nobody needs could outlive a disk that fails next. One release after the last repeat
+            // of a claim covers them all.
+            if !self.is_query_pending(QueryPurpose::Fence, token) {
+                self.abandon_claim(token);
+            }
+            return;
         };
 
         if self.observed.is_connected() {

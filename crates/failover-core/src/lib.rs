@@ -249,6 +249,7 @@ impl FailoverCore {
             CoreEvent::Operator(command) => self.on_operator_command(command),
         }
 
+        self.add_revisions_to_pending_write();
         actions.append(&mut self.pending_actions);
     }
 

@@ -107,9 +107,9 @@ pub(crate) const VIP_WITHDRAWAL_DELAY_MS: Millis = 1_000;
 /// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one
 /// promotion, and one refusal answers all of those calls.
 pub(crate) const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
-/// The shortest time between two claims of a standby for one fence request. A Primary, whose
-/// clients are waiting, claims at every tick.
-pub(crate) const STANDBY_CLAIM_INTERVAL_MS: Millis = 3_000;
+/// The shortest time after which a claim for a fence request is repeated while it is still pending.
+/// A Primary, whose clients are waiting, repeats it at every tick until its first deadline.
+pub(crate) const CLAIM_REPEAT_INTERVAL_MS: Millis = 3_000;
 /// How long a repeated claim waits for the witnesses even if the fence deadline is closer.
 pub(crate) const MIN_FENCE_CLAIM_TIMEOUT_MS: Millis = 2_000;
 /// How long an operator's confirmation lets a standby become Primary without the witnesses.

@@ -152,6 +152,15 @@ impl FailoverCore {
         }
     }
 
+    /// Adds new revisions to a write of the persistent state that is due anyway, which spares them
+    /// a write of their own.
+    pub(crate) fn add_revisions_to_pending_write(&mut self) {
+        let has_unsaved = self.witness_memory.has_unsaved_revisions;
+        if has_unsaved && self.pending_actions.contains(&CoreAction::PersistState) {
+            self.copy_revisions_to_persistent_state();
+        }
+    }
+
     /// Puts the remembered revisions into the persistent state. The caller persists it.
     pub(crate) fn copy_revisions_to_persistent_state(&mut self) {
         let memory = &mut self.witness_memory;

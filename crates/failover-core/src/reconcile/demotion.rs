@@ -87,12 +87,13 @@ impl FailoverCore {
     /// nobody else could serve, and large metadata take minutes to load.
     pub(super) fn try_to_defer_demotion(&mut self) {
         let observed = self.observed;
+        if observed.are_writes_suspended() {
+            return self.defer_demotion_while_suspended();
+        }
+
         // An mfsmaster that was started by hand is visible only by its listening port.
         let has_master = observed.master_running || observed.master_listening;
         let serves_alone = observed.is_primary() && !observed.is_connected() && has_master;
-        if observed.are_writes_suspended() {
-            return self.defer_demotion_while_suspended(has_master);
-        }
         if self.lost_election != LostElection::NotLost || !serves_alone {
             return;
         }
@@ -118,14 +119,17 @@ impl FailoverCore {
 
     /// Renews the grace of a Primary that lacks nothing but a quorum, and ends that of any other.
     /// It cannot write meanwhile, so the votes decide and not the election.
-    fn defer_demotion_while_suspended(&mut self, has_master: bool) {
+    fn defer_demotion_while_suspended(&mut self) {
         // An HA agent that has just started has not received DRBD's fence request yet.
         let expects_decision =
             self.pending_fence.is_some() || self.lost_election == LostElection::NotLost;
         let is_sound = matches!(self.health_problem(), None | Some(HealthProblem::NoQuorum));
 
+        // Any other mfsmaster is stopping, in a demotion that a previous HA agent has begun.
+        let can_master_continue = self.observed.master_listening || self.is_starting_master();
+
         if expects_decision {
-            self.start_reelection_grace(has_master && is_sound);
+            self.start_reelection_grace(can_master_continue && is_sound);
         }
     }
 
