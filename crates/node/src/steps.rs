@@ -204,10 +204,7 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
         }
         _ => Some(StepLock::acquire(&context.settings, lock::ROLE_LOCK_FILE)),
     };
-
-    if context.deadline.has_expired() {
-        return Err(StepError::Failed("the lock was released after the deadline".to_owned()));
-    }
+    context.deadline.check_after_lock()?;
 
     // An operator may have demoted this node meanwhile.
     if lock.as_ref().is_some_and(StepLock::had_to_wait)

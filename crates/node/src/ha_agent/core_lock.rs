@@ -45,7 +45,7 @@ pub fn lock_core_for_daemon(
 
     log_message("waits for another mfs-ha that decides on this node");
     while !files::try_lock_within(&dir, ATTEMPT_TIMEOUT) {
-        if is_disconnected_primary(settings) && is_holder_dead(settings, &dir) {
+        if is_holder_dead(settings, &dir) && is_disconnected_primary(settings) {
             log_message("that process has ended, and only waits for the volume: continuing");
             let dir = Arc::clone(&dir);
             let _ =

@@ -55,15 +55,15 @@ pub fn find_writes_in_progress(
     Ok((writes, created))
 }
 
-/// Returns the chunks whose locks last beyond the Unix time `at`, according to the changelogs of a
-/// running mfsmaster.
+/// Returns the chunks whose locks last beyond the Unix time `at`, each with the time of its lock,
+/// according to the changelogs of a running mfsmaster.
 ///
 /// # Errors
 /// Which changelog cannot be read.
-pub fn list_chunks_locked_at(data: &Path, at: u64) -> Result<Vec<u64>, String> {
+pub fn list_chunks_locked_at(data: &Path, at: u64) -> Result<BTreeMap<u64, u64>, String> {
     let (mut writes, _) = scan_changelogs(data)?;
     writes.locked_chunks.retain(|chunk, since| *chunk > 0 && *since + LOCK_TIMEOUT_SECONDS > at);
-    Ok(writes.locked_chunks.into_keys().collect())
+    Ok(writes.locked_chunks)
 }
 
 /// Collects the writes and the new chunks at the ends of the newest changelogs.

@@ -37,6 +37,14 @@ impl ProgressDeadline {
     pub fn has_expired(&self) -> bool {
         self.expired.load(Ordering::Relaxed)
     }
+
+    /// Fails if the step was abandoned while it waited for a lock.
+    pub fn check_after_lock(&self) -> Result<(), String> {
+        if self.has_expired() {
+            return Err("the lock was released after the deadline".to_owned());
+        }
+        Ok(())
+    }
 }
 
 /// Runs one step of a demotion, and abandons it when it has made no progress for too long. The end

@@ -47,7 +47,8 @@ pub fn force_demotion(context: &StepContext) -> Result<(), String> {
     end_service(context)?;
 
     // A reconnect that is still running would attach the disk again.
-    let _up_lock = acquire_before_deadline(context, UP_LOCK_FILE)?;
+    let _up_lock = StepLock::acquire(&context.settings, UP_LOCK_FILE);
+    context.deadline.check_after_lock()?;
     if is_still_primary(context) {
         drop_suspended_writes(context)?;
         context.log_demotion("suspended writes dropped");
@@ -55,7 +56,8 @@ pub fn force_demotion(context: &StepContext) -> Result<(), String> {
     record_progress();
 
     // The holder of the lock may have been a step of a promotion.
-    let _role_lock = acquire_before_deadline(context, ROLE_LOCK_FILE)?;
+    let _role_lock = StepLock::acquire(&context.settings, ROLE_LOCK_FILE);
+    context.deadline.check_after_lock()?;
     end_service(context)?;
     master_stop::stop_master(context)?;
 
@@ -70,15 +72,6 @@ pub fn force_demotion(context: &StepContext) -> Result<(), String> {
     }
     context.log_demotion("done");
     Ok(())
-}
-
-/// Takes a lock, and fails if this attempt has been abandoned meanwhile.
-fn acquire_before_deadline(context: &StepContext, name: &str) -> Result<StepLock, String> {
-    let lock = StepLock::acquire(&context.settings, name);
-    if context.deadline.has_expired() {
-        return Err("the lock was released after the deadline".to_owned());
-    }
-    Ok(lock)
 }
 
 /// Returns whether DRBD is Primary. While the volume is mounted, a query that fails is repeated.

@@ -11,6 +11,7 @@ use failover_core::RequestedRole;
 use super::client_hold::{self, ClientHold};
 use super::context::{StepContext, poll_until, run_with_timeout};
 use super::orphaned_locks::release_orphaned_locks;
+use crate::machine::unix_time;
 use crate::neighbours::{self, LocalAddress};
 use crate::state_files::QUORUM_WAIT_MARKER;
 use crate::{connections, files, subprocess};
@@ -152,6 +153,7 @@ pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
 
     let has_waited = context.has_marker(QUORUM_WAIT_MARKER);
     let hold = if has_waited { ClientHold::begin(context) } else { None };
+    let added_at = unix_time().cast_unsigned();
     add_vips(context)?;
     announce_vips(context, 2, MasterPeers::All);
 
@@ -159,7 +161,7 @@ pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
         // mfsmaster notices only now that its old connections are closed, so its first list of
         // chunkservers may be outdated.
         client_hold::wait_for_chunkservers(context);
-        release_orphaned_locks(context);
+        release_orphaned_locks(context, added_at);
         hold.admit(context, &client_hold::wait_for_chunkservers(context));
     }
     Ok(())
