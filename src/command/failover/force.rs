@@ -15,13 +15,12 @@ use crate::fact::drbd_status::DrbdResourceRole;
 use crate::fact::journal::RunResult;
 use crate::health::forced_failover::{self, ForcedFailoverAssessment};
 use crate::health::preflight::CheckResult;
-use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::{ClusterPlan, HostPlan, HostStage, PlannedStep};
 use crate::playbook::{PlaybookStage, StageSelector};
 use crate::report;
-use crate::step::ha_agent::switchover::ForceLevel;
-use crate::step::{self, ClusterState, HostAction, StepOutcome};
+use crate::step::ha_agent::switchover::{ForceLevel, end_quorum_wait_actions};
+use crate::step::{self, ClusterState, StepOutcome};
 use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::{masters_hint, require_master};
 use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
@@ -280,26 +279,6 @@ fn check_peer_is_not_primary(
              it off; then run this again",
             peer.name
         )))
-}
-
-/// Returns the actions that let a master that waits for a quorum continue. Unlike a promotion, they
-/// do not wait for an election, because keepalived is in its fault state until the wait ends.
-fn end_quorum_wait_actions(force_level: ForceLevel) -> Vec<HostAction> {
-    let mut actions = match force_level {
-        // The HA agent claims free votes by itself.
-        ForceLevel::Claim => Vec::new(),
-        ForceLevel::Seize => vec![HostAction::run(
-            "acquire quorum by taking the dead peer's votes",
-            [HA_SCRIPT, "seize", "THE-PEER-IS-DEAD"],
-        )],
-        ForceLevel::WithoutWitnesses => vec![HostAction::run(
-            "continue without witnesses",
-            [HA_SCRIPT, "seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"],
-        )],
-    };
-
-    actions.push(HostAction::run("resume automatic failover", [HA_SCRIPT, "unhold"]));
-    actions
 }
 
 /// Builds the single-stage plan, with its undo actions, that makes `node` serve without its peer.

@@ -175,6 +175,29 @@ pub enum ForceLevel {
     WithoutWitnesses,
 }
 
+/// Returns the action that overrides the witnesses as far as `force_level` says, or `None` if the
+/// HA agent gets the votes by itself.
+fn seize_votes_action(force_level: ForceLevel, accept_older_data: bool) -> Option<HostAction> {
+    let seize = [ha_layout::HA_SCRIPT, "seize", "THE-PEER-IS-DEAD"];
+    match force_level {
+        ForceLevel::Claim => accept_older_data.then(|| HostAction::run("acquire quorum", seize)),
+        ForceLevel::Seize => {
+            Some(HostAction::run("acquire quorum by taking the dead peer's votes", seize))
+        }
+        ForceLevel::WithoutWitnesses => {
+            let argv = seize.into_iter().chain(["WITHOUT-WITNESSES"]);
+            Some(HostAction::run("continue without witnesses", argv))
+        }
+    }
+}
+
+/// Returns the actions that let a master that waits for a quorum continue. Unlike a promotion, they
+/// do not wait for an election, because keepalived is in its fault state until the wait ends.
+pub fn end_quorum_wait_actions(force_level: ForceLevel) -> Vec<HostAction> {
+    let resume = HostAction::run("resume automatic failover", [ha_layout::HA_SCRIPT, "unhold"]);
+    seize_votes_action(force_level, false).into_iter().chain([resume]).collect()
+}
+
 /// Returns the actions with which a node takes over from a peer that is gone, and the actions that
 /// undo them. With `accept_older_data` the node is promoted even though its data may be outdated.
 /// See [`ForceLevel`].
@@ -222,21 +245,7 @@ pub fn forced_failover_actions(
         wait_until_elected(Duration::from_secs(election_timeout)),
     ];
 
-    match force_level {
-        // The promotion itself claims the votes.
-        ForceLevel::Claim if !accept_older_data => {}
-        ForceLevel::Claim => actions
-            .push(HostAction::run("acquire quorum", ha_command(&["seize", "THE-PEER-IS-DEAD"]))),
-        ForceLevel::Seize => actions.push(HostAction::run(
-            "acquire quorum by taking the dead peer's votes",
-            ha_command(&["seize", "THE-PEER-IS-DEAD"]),
-        )),
-        ForceLevel::WithoutWitnesses => actions.push(HostAction::run(
-            "continue without witnesses",
-            ha_command(&["seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"]),
-        )),
-    }
-
+    actions.extend(seize_votes_action(force_level, accept_older_data));
     if accept_older_data {
         actions.push(HostAction::run(
             "mark this side's older data as up to date",
