@@ -68,12 +68,12 @@ stages:
     title: Active master
     on: active
     after: [takeover]
-    steps: [ha-units, master-serving]
+    steps: [ha-units, drbd-timers, master-serving]
   - id: standby
     title: Standby master
     on: standby
     after: [serving]
-    steps: [ha-units]
+    steps: [ha-units, drbd-timers]
   - id: warm-standby
     title: Warm standby
     on: masters

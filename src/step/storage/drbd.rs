@@ -42,6 +42,11 @@ pub const STEPS: &[StepDefinition] = &[
         plan: volume::plan_up,
     },
     StepDefinition {
+        name: "drbd-timers",
+        description: "DRBD tolerates a longer silence once the HA agent does",
+        plan: volume::plan_deferred_adjust,
+    },
+    StepDefinition {
         name: "drbd-connected",
         description: "Both sides are up and connected",
         plan: volume::plan_wait_connected,
@@ -233,6 +238,28 @@ mod tests {
                     render_outcome(&outcome)
                 );
             }
+        }
+    }
+
+    #[test]
+    fn the_agent_never_expects_shorter_timers_than_drbd_has() {
+        for (agent_settings, adjusting_step) in [
+            ("", "drbd-timers"),
+            ("TOLERATED_SILENCE_MS=1000", "drbd-timers"),
+            ("TOLERATED_SILENCE_MS=5000", "drbd-up"),
+            ("TOLERATED_SILENCE_MS=10000", "drbd-up"),
+        ] {
+            let mut world = pair_in_states(SYNCED[0], SYNCED[1], [None, None]);
+            world.cluster.ha.tolerated_silence = std::time::Duration::from_secs(5);
+            world.set_file("node1", ha_layout::HA_CONF, agent_settings, 0o600);
+            world.pending_markers.insert(ha_layout::DRBD_ADJUST_MARKER.to_owned());
+
+            let has_actions = |step: &&str| {
+                !world.plan("node1", crate::step::testing::step_planner(step)).actions().is_empty()
+            };
+            let adjusting =
+                Vec::from_iter(["drbd-up", "drbd-timers"].into_iter().filter(has_actions));
+            assert_eq!(adjusting, [adjusting_step], "{agent_settings}");
         }
     }
 

@@ -9,6 +9,7 @@ use crate::fact::drbd::{BackingContent, IS_DRBD9_FUNCTION};
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResourceRole};
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::{Cluster, MasterStorage, Node};
+use crate::step::config::file;
 use crate::step::rollback;
 use crate::step::storage::disk::{self, FormatCheck, checked_format_command};
 use crate::step::storage::lvm::NEW_DRBD_VOLUME_TAG;
@@ -243,7 +244,8 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
     if let Some(refusal) = unequal_sizes_refusal(view) {
         return StepOutcome::Refused(refusal);
     }
-    let needs_adjust = view.pending_markers.contains(ha_layout::DRBD_ADJUST_MARKER);
+    let needs_adjust =
+        view.pending_markers.contains(ha_layout::DRBD_ADJUST_MARKER) && !is_adjust_deferred(view);
     let name = &view.cluster.drbd.resource;
     let resource = view.facts.drbd.resource(view.cluster);
     let mut actions = Vec::new();
@@ -312,6 +314,37 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
     actions
         .push(rollback::unless_rolled_back(bring_up).clears_marker(ha_layout::DRBD_ADJUST_MARKER));
     StepOutcome::Actions(actions)
+}
+
+/// Returns whether the running HA agent still expects DRBD to notice a lost peer sooner than the
+/// new configuration would. Its checkpoints rely on that time, so the agent must be updated first.
+fn is_adjust_deferred(view: &StepView) -> bool {
+    let facts = view.facts;
+    let Some(settings) = facts.files.content(ha_layout::HA_CONF) else { return false };
+    let is_replicating = is_disk_attached(view.cluster, facts)
+        && facts.drbd.resource(view.cluster).is_some_and(|r| r.connection.is_connected());
+
+    let installed_ms = file::assigned_value(settings, "TOLERATED_SILENCE_MS=")
+        .and_then(|value| value.parse::<u128>().ok());
+    let is_agent_current = installed_ms >= Some(view.cluster.ha.tolerated_silence.as_millis())
+        && !facts.pending.contains(ha_layout::HA_RESTART_MARKER);
+
+    is_replicating && !view.cluster.ha.extra_tolerance().is_zero() && !is_agent_current
+}
+
+/// Plans the step `drbd-timers`, which applies the configuration that `drbd-up` has deferred until
+/// the HA agent knows of a longer `ha.tolerated_silence`.
+pub fn plan_deferred_adjust(view: &StepView) -> StepOutcome {
+    let is_due =
+        view.pending_markers.contains(ha_layout::DRBD_ADJUST_MARKER) && is_adjust_deferred(view);
+    if !is_due {
+        return StepOutcome::Unchanged("DRBD has its timers".to_owned());
+    }
+
+    let name = &view.cluster.drbd.resource;
+    let title = format!("apply the new timers to resource {name}");
+    let adjust = rollback::unless_rolled_back(HostAction::run(title, ["drbdadm", "adjust", name]));
+    StepOutcome::Actions(vec![adjust.clears_marker(ha_layout::DRBD_ADJUST_MARKER)])
 }
 
 /// Plans the step `drbd-connected`, which waits until the resource is connected once both sides are
