@@ -110,6 +110,8 @@ pub(crate) const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
 /// The shortest time after which a claim for a fence request is repeated while it is still pending.
 /// A Primary, whose clients are waiting, repeats it at every tick until its first deadline.
 pub(crate) const CLAIM_REPEAT_INTERVAL_MS: Millis = 3_000;
+/// The shortest time after which a poll for a quorum is repeated while it is still pending.
+pub(crate) const POLL_REPEAT_INTERVAL_MS: Millis = 2_000;
 /// How long a repeated claim waits for the witnesses even if the fence deadline is closer.
 pub(crate) const MIN_FENCE_CLAIM_TIMEOUT_MS: Millis = 2_000;
 /// How long an operator's confirmation lets a standby become Primary without the witnesses.

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use crate::FailoverCore;
 use crate::messages::{CoreAction, WitnessReply, WitnessVerb};
 use crate::observation::Millis;
+use crate::timeouts::POLL_REPEAT_INTERVAL_MS;
 use crate::witness_set::{VoteToken, WitnessMask, WitnessSet};
 
 /// The value of `not_before` for a query that is sent without delay.
@@ -262,12 +263,15 @@ impl FailoverCore {
     }
 
     /// Returns whether no pending query has to precede a read of the votes without which this node
-    /// cannot serve. Such a read does not wait for a silent witness to confirm a release.
+    /// cannot serve. Such a read does not wait for a silent witness to confirm a release, or to end
+    /// a poll that has found a vote which the peer may have given back since.
     pub(crate) fn can_read_votes_urgently(&self) -> bool {
-        self.votes
-            .queries
-            .iter()
-            .all(|query| matches!(query.purpose, QueryPurpose::Fence | QueryPurpose::Release))
+        let may_repeat = self.now >= self.votes.last_query_at + POLL_REPEAT_INTERVAL_MS;
+        self.votes.queries.iter().all(|query| match query.purpose {
+            QueryPurpose::Fence | QueryPurpose::Release => true,
+            QueryPurpose::QuorumPoll => may_repeat && query.held_by_other != 0,
+            _ => false,
+        })
     }
 
     /// Returns true once for each pending claim for a fence request that a witness has refused. The
