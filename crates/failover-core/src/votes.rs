@@ -82,6 +82,12 @@ impl PendingQuery {
         self.granted_by | self.refused_by | self.silent
     }
 
+    /// Returns whether a majority has answered, but the peer holds some of their votes.
+    fn lacks_only_peers_votes(&self) -> bool {
+        self.held_by_other != 0
+            && self.witnesses.tally(self.granted_by, self.refused_by, true).quorate
+    }
+
     /// Counts the reply of the witness whose bit is `witness_bit`.
     fn record_reply(&mut self, witness_bit: WitnessMask, reply: WitnessReply) {
         match reply {
@@ -264,12 +270,12 @@ impl FailoverCore {
 
     /// Returns whether no pending query has to precede a read of the votes without which this node
     /// cannot serve. Such a read does not wait for a silent witness to confirm a release, or to end
-    /// a poll that has found a vote which the peer may have given back since.
+    /// a poll that lacks only votes which the peer may have given back since.
     pub(crate) fn can_read_votes_urgently(&self) -> bool {
         let may_repeat = self.now >= self.votes.last_query_at + POLL_REPEAT_INTERVAL_MS;
         self.votes.queries.iter().all(|query| match query.purpose {
             QueryPurpose::Fence | QueryPurpose::Release => true,
-            QueryPurpose::QuorumPoll => may_repeat && query.held_by_other != 0,
+            QueryPurpose::QuorumPoll => may_repeat && query.lacks_only_peers_votes(),
             _ => false,
         })
     }
