@@ -35,6 +35,7 @@ pub mod provision;
 pub mod quota;
 pub mod reboot;
 pub mod remove_cluster;
+pub mod remove_ha;
 pub mod restore;
 pub mod rotate_secrets;
 pub mod scale;
@@ -95,6 +96,7 @@ pub enum CliCommand {
     Grow(grow::GrowArgs),
     Node(scale::NodeArgs),
     Disk(scale::DiskArgs),
+    RemoveHa(remove_ha::RemoveHaArgs),
     RemoveCluster(remove_cluster::RemoveClusterArgs),
     Notify(notify::NotifyArgs),
     Jobs(jobs::JobsArgs),
@@ -293,6 +295,7 @@ pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> 
         CliCommand::Grow(args) => grow::run_grow(context, &args),
         CliCommand::Node(args) => scale::run_node(context, &args),
         CliCommand::Disk(args) => scale::run_disk(context, &args),
+        CliCommand::RemoveHa(args) => remove_ha::run_remove_ha(context, &args),
         CliCommand::RemoveCluster(args) => remove_cluster::run_remove_cluster(context, &args),
         CliCommand::Jobs(args) => jobs::run_jobs(context, &args),
         CliCommand::Notify(args) => notify::run_notify(context, &args),

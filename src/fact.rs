@@ -15,6 +15,7 @@ pub mod boot;
 pub mod capability;
 pub mod checkup;
 pub mod cluster;
+pub mod conversion;
 pub mod disk;
 pub mod drbd;
 pub mod drbd_status;
@@ -24,6 +25,7 @@ pub mod firewall;
 pub mod ha_agent;
 pub mod ha_report;
 pub mod holder;
+pub mod hosts;
 pub mod identity;
 pub mod journal;
 pub mod load;
@@ -260,6 +262,8 @@ pub struct HostFacts {
     pub drill: Option<journal::LastDrill>,
     /// Masters only: the last run in the journal that applied an inventory to the nodes.
     pub last_applied: Option<journal::RunBegin>,
+    /// The node's part in an unfinished conversion between a single master and a pair.
+    pub conversion: Option<conversion::ConversionPhase>,
     /// What keeps each mount busy, if that was probed (see
     /// [`crate::survey::survey_mount_holders`]).
     pub holders: holder::HoldersByMount,

@@ -12,6 +12,7 @@ pub mod adoption;
 pub mod catalogue;
 pub mod clients;
 pub mod cluster;
+pub mod conversion;
 pub mod copy_loss;
 pub mod doctor;
 pub mod drbd;
@@ -27,6 +28,7 @@ pub mod post_start;
 pub mod preflight;
 pub mod quorum_wait;
 pub mod reboot;
+pub mod rebuild;
 pub mod rejected_config;
 pub mod repair;
 pub mod requirements;
@@ -235,7 +237,9 @@ const RULES: &[HealthRule] = &[
     ("metalogger-connected", rules::metaloggers::check_metaloggers_connected),
     ("metalogger-copy", rules::metaloggers::check_metalogger_copies),
     ("client-mounts", rules::mounts::check_client_mounts),
+    ("mount-addresses", rules::mounts::check_mounts_use_vip),
     ("under-the-volume", rules::storage::check_stray_metadata),
+    ("volume-usable", rebuild::check_volumes_usable),
     ("volume-sizes", rules::storage::check_volume_sizes),
     ("settings", rules::settings::check_settings),
     ("configuration", rejected_config::check_configuration_accepted),
@@ -1246,7 +1250,7 @@ mod tests {
             ("volume-sizes-differ", "run `mfsctl grow --size 8GiB`", "docs", |r| {
                 local_state_mut(r, "node2").volume_bytes = Some(4 << 30)
             }),
-            ("volume-sizes-differ", "see `mfsctl docs volumes differ`", "--size", |r| {
+            ("volume-sizes-differ", "see `mfsctl docs rebuild standby`", "--size", |r| {
                 local_state_mut(r, "node2").volume_bytes = Some(4 << 30);
                 r.set_drbd_state("node2", STANDALONE_SECONDARY);
             }),

@@ -7,6 +7,7 @@
 
 mod check;
 mod confusables;
+pub mod copy;
 pub mod daemon;
 pub mod diagnostic;
 mod document;
@@ -243,7 +244,10 @@ fn read_cluster(
             ),
         );
     }
-    resolve::resolve_cluster(&document, diagnostics).map(|cluster| (cluster, secrets))
+
+    let cluster = resolve::resolve_cluster(&document, diagnostics)?;
+    let source = copy::InventorySource::new(tree, secrets.clone());
+    Some((Cluster { source, ..cluster }, secrets))
 }
 
 /// Merges an overlay into the inventory's tree. The overlay's `ssh` and `repositories` replace the

@@ -11,6 +11,7 @@ pub mod plan;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, quote_if_needed};
+use crate::fact::conversion::is_old_master;
 use crate::health::preflight::{PostChangeCheck, PreflightCheck};
 use crate::inventory::encoding;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -86,6 +87,10 @@ pub enum StageSelector {
     Clients,
     FirstClient,
     Witnesses,
+    /// The single master that a conversion replaces.
+    OldMaster,
+    /// The masters other than that one.
+    NewMasters,
 }
 
 impl StageSelector {
@@ -105,6 +110,8 @@ impl StageSelector {
                 .next()
                 .is_some_and(|first| first.name == node.name),
             Self::Witnesses => cluster.ha.witnesses.contains(&node.name),
+            Self::OldMaster => is_old_master(state, node),
+            Self::NewMasters => node.has_role(NodeRole::Master) && !is_old_master(state, node),
         }
     }
 }
@@ -113,6 +120,9 @@ impl StageSelector {
 pub const EMBEDDED_PLAYBOOKS: &[(&str, &str)] = &[
     ("provision", include_str!("../playbooks/provision.yaml")),
     ("adopt", include_str!("../playbooks/adopt.yaml")),
+    ("convert", include_str!("../playbooks/convert.yaml")),
+    ("rebuild-volume", include_str!("../playbooks/rebuild-volume.yaml")),
+    ("remove-ha", include_str!("../playbooks/remove-ha.yaml")),
     ("failover", include_str!("../playbooks/failover.yaml")),
     ("split-brain", include_str!("../playbooks/split-brain.yaml")),
     ("restore-meta", include_str!("../playbooks/restore-meta.yaml")),

@@ -89,6 +89,8 @@ pub struct RunOptions {
     pub unmount: moosefs::unmount::UnmountRequest,
     /// The removal of the cluster that the operator confirmed.
     pub removal: Option<lifecycle::removal::ClusterRemovalOptions>,
+    /// Whether a removal leaves MooseFS's daemons, their configuration and the mounts in place.
+    pub keeps_moosefs: bool,
     /// The directory of a tenant whose data the operator agreed to delete.
     pub tenant_directory_to_delete: Option<String>,
     /// The release to upgrade to, and what each node still needs for it.
@@ -96,6 +98,12 @@ pub struct RunOptions {
     /// Whether this run adopts an unmanaged cluster, replacing its hand-built failover setup with
     /// the HA agent.
     pub adopting: bool,
+    /// Set if this run erases a metadata volume in order to rebuild it.
+    pub rebuild: Option<lifecycle::rebuild::VolumeRebuild>,
+    /// Set if this run converts a single master into a master pair.
+    pub conversion: Option<lifecycle::conversion::ConversionOptions>,
+    /// The directory for the metadata, if this run turns the pair into a single master.
+    pub single_master_directory: Option<String>,
     /// Whether a MooseFS release may start even though the previous release cannot read the
     /// metadata that it writes.
     pub allow_new_release: bool,
@@ -218,6 +226,8 @@ pub const ALL_STEPS: &[&[StepDefinition]] = &[
     lifecycle::removal::STEPS,
     lifecycle::upgrade::STEPS,
     lifecycle::adopt::STEPS,
+    lifecycle::conversion::STEPS,
+    lifecycle::rebuild::STEPS,
     lifecycle::doctor::STEPS,
 ];
 

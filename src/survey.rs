@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use remote::{CommandRequest, RemoteError, Transport, shell};
 
+use crate::fact::conversion::ConversionPhase;
 use crate::fact::holder::{self, HoldersByMount, MountUse};
 use crate::fact::{
     FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent,
@@ -171,6 +172,10 @@ pub fn parse_host_facts(
         ));
     }
 
+    if let Some(phase) = facts.files.content(layout::moosefs::CONVERSION_PHASE_FILE) {
+        let unknown = || FactError::new("files", "the phase of a conversion", phase);
+        facts.conversion = Some(ConversionPhase::parse(phase).ok_or_else(unknown)?);
+    }
     if let Some(ids) = outputs.get("identity") {
         facts.identity = identity::parse_identity(&ids.text)?;
     }

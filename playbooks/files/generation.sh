@@ -1,1 +1,1 @@
-# Generation of these scripts: 64
+# Generation of these scripts: 65

@@ -18,7 +18,7 @@ const COMMAND_GROUPS: &[(&str, &str)] = &[
     (
         "Planned work",
         "ok-to-stop stop start restart reboot maintenance ha switchover failback drill upgrade \
-         node disk grow backup-meta jobs rotate-secrets remove-cluster exec ssh",
+         node disk grow backup-meta jobs rotate-secrets remove-ha remove-cluster exec ssh",
     ),
     (
         "Clients and files",
@@ -63,6 +63,7 @@ const COMMAND_SYNONYMS: &[(&str, &str)] = &[
     ("backup-meta", "backup dump"),
     ("rotate-secrets", "passwd password passwords rotate secret secrets"),
     ("remove-cluster", "delete destroy purge remove teardown uninstall"),
+    ("remove-ha", "unadopt"),
     ("exec", "run"),
     ("ssh", "connect console login shell"),
     ("client list", "clients mounts"),

@@ -1,16 +1,19 @@
 //! `mfsctl adopt`: brings an unmanaged (hand-built) cluster under the control of mfsctl. The entry
 //! point is [`run_adopt`].
 
+mod convert;
 mod discover;
 mod finish;
 mod migrate;
+mod new_pair;
 mod undo;
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use crate::context::CommandContext;
-use crate::error::Result;
-use crate::step::RunOptions;
+use crate::error::{Error, Result};
+use crate::step::{RunOptions, StepRefusal};
 
 /// Write the inventory of a cluster that was built by hand, and adopt the cluster
 ///
@@ -18,11 +21,13 @@ use crate::step::RunOptions;
 /// addresses, volumes, settings, exports, mounts and secrets to a new inventory. It
 /// also lists the current risks. Nothing on the machines is changed.
 ///
+/// A cluster with a single master needs a second master, a place for the metadata on
+/// both, and a virtual IP. On a terminal, mfsctl asks for what the flags leave open.
+///
 /// Without host names, mfsctl adopts the cluster in the inventory. It prepares both
-/// masters while the active master keeps serving; everything can be undone until
-/// the switchover. Clients wait once, as for `mfsctl switchover`. The other nodes
-/// follow, chunkservers one at a time. You can interrupt the command at any time
-/// and run it again to resume.
+/// masters while the current one keeps serving; everything can be undone until the
+/// service moves. Clients wait once, and stay mounted. The other nodes follow. You
+/// can interrupt the command at any time and run it again to resume.
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 no such cluster or wrong
 /// flags, 3 refused and nothing changed, 4 not finished (run it again), 5 another
@@ -31,6 +36,7 @@ use crate::step::RunOptions;
 ///
 /// Examples:
 ///   mfsctl adopt node1 node2 node3 node4 node5 node6 --output inventory.yaml
+///   mfsctl adopt old new cs1 cs2 --masters new --vip 10.0.0.50 --output inventory.yaml
 ///   mfsctl -i inventory.yaml adopt --dry-run --diff
 ///   mfsctl -i inventory.yaml adopt
 ///   mfsctl -i inventory.yaml adopt --undo
@@ -47,16 +53,34 @@ pub struct AdoptArgs {
     /// Name of the cluster, for the new inventory
     #[arg(long, default_value = "mfs")]
     pub name: String,
+    /// Single master: the second master, or two machines that replace the old one
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', requires = "hosts")]
+    pub masters: Vec<String>,
+    /// Single master: the virtual IP; a free address, or the old master's address if that machine
+    /// has another one
+    #[arg(long, value_name = "ADDRESS", requires = "hosts")]
+    pub vip: Option<Ipv4Addr>,
+    /// Single master: an empty disk, or a volume group with free space, for the metadata; for one
+    /// master as HOST:PLACE (may be repeated)
+    #[arg(long, value_name = "PLACE", requires = "hosts")]
+    pub disk: Vec<String>,
+    /// Single master: remount the inventory's mounts that cannot follow it to the virtual IP
+    #[arg(long, conflicts_with = "hosts")]
+    pub remount: bool,
+    /// Single master: directory for its backup [default: ~/.local/state/mfsctl/backups]
+    #[arg(long, value_name = "DIR", conflicts_with = "hosts")]
+    pub backup_to: Option<PathBuf>,
     /// Print the plan and stop
     #[arg(long, conflicts_with = "hosts")]
     pub dry_run: bool,
     /// Show how files change (secrets masked)
     #[arg(long, conflicts_with = "hosts")]
     pub diff: bool,
-    /// Restore the old failover setup; possible until the switchover
+    /// Restore the old setup; possible until the service has moved
     #[arg(long, conflicts_with = "hosts")]
     pub undo: bool,
-    /// A preflight check that may fail: virtual-ip, on a network with proxy ARP
+    /// A preflight check that may fail: virtual-ip (for proxy ARP); for a single master also
+    /// outside-clients, or a requirement from the preflight report (may be repeated)
     #[arg(long, value_name = "CHECK", conflicts_with = "hosts")]
     pub accept: Vec<String>,
     /// Do not ask before acting
@@ -69,13 +93,18 @@ fn adoption_run_options() -> RunOptions {
     RunOptions { adopting: true, ..RunOptions::default() }
 }
 
+/// Combines refusals into one error that lists each problem and has each fix as a hint.
+fn refusal_error(reasons: &[StepRefusal]) -> Error {
+    let problems: Vec<&str> = reasons.iter().map(|r| r.found.as_str()).collect();
+    let error = Error::refused(format!("\n{}", problems.join("\n")));
+    reasons.iter().fold(error, |error, r| error.hint(r.fix.clone()))
+}
+
 /// Runs `mfsctl adopt`. With `--output` it only writes an inventory for the given hosts; otherwise
 /// it adopts the cluster of the inventory.
 pub fn run_adopt(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     match &args.output {
-        Some(output) => {
-            discover::write_discovered_inventory(context, &args.hosts, &args.name, output)
-        }
+        Some(output) => discover::write_discovered_inventory(context, args, output),
         None => migrate::adopt_cluster(context, args),
     }
 }

@@ -6,6 +6,7 @@ mod discover;
 mod flags;
 mod import;
 mod init;
+mod recover;
 mod variable_files;
 
 use serde_json::json;
@@ -87,6 +88,17 @@ pub enum InventoryCommand {
     ///   mfsctl inventory init --from hosts.ini --vip 10.0.0.10 --disk /dev/sdb
     #[command(verbatim_doc_comment)]
     Init(flags::InventoryInitArgs),
+    /// Write a lost inventory again, from the copy on a node; never overwrites a file
+    ///
+    /// `provision` keeps a copy without secrets and comments on the masters, and on the
+    /// nodes with scheduled backups. This command fetches it, and lists the secrets
+    /// that you must enter again. Nothing on the machines is changed.
+    ///
+    /// Examples:
+    ///   mfsctl inventory recover root@10.0.0.11
+    ///   mfsctl inventory recover node3 --output prod.yaml
+    #[command(verbatim_doc_comment)]
+    Recover(recover::InventoryRecoverArgs),
 }
 
 /// How an inventory is read.
@@ -117,6 +129,7 @@ pub fn run_inventory(context: &CommandContext, args: &InventoryArgs) -> Result<(
             report::print_json(&inventory::schema::inventory_json_schema());
             Ok(())
         }
+        InventoryCommand::Recover(args) => recover::run_inventory_recover(context, args),
         InventoryCommand::Init(args) => init::run_inventory_init(context, args),
     }
 }

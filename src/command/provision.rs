@@ -22,6 +22,7 @@ use crate::step::storage::drbd;
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::change::{self, secret_replacement_warning};
 use crate::workflow::copies::ensure_no_copy_loss;
+use crate::workflow::inventory_copy::store_inventory_copy;
 use crate::workflow::mounts::ensure_no_renamed_tenant_directory;
 use crate::workflow::nodes;
 use crate::workflow::operation::{Operation, operator_identity};
@@ -267,6 +268,9 @@ fn verify(operation: &mut Operation, applied: AppliedPlan) -> Result<()> {
     }
     if let Some(test) = failover_test {
         test.run(operation, &mut results);
+    }
+    if run::all_succeeded(&results) {
+        store_inventory_copy(operation);
     }
     finish_convergence(operation, &results, "up to date")
 }

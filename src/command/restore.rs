@@ -6,11 +6,12 @@ mod confirm;
 mod execute;
 mod node_backups;
 mod outcome;
+mod rebuild;
 mod rehearse;
 mod repair;
 mod sources;
 mod target;
-mod transfer;
+mod volume_failure;
 
 use std::path::PathBuf;
 
@@ -47,6 +48,11 @@ use crate::workflow::operation::Operation;
 /// and checks the file system. The restore then verifies the metadata and serves
 /// it.
 ///
+/// If neither master has a usable volume, mfsctl saves what is readable on both,
+/// erases them, and provisions the masters before the restore. It also offers that
+/// if xfs_repair fails, or if the volume is too full. Confirm the erasure by typing
+/// the cluster's name; in scripts use --erase CLUSTER.
+///
 /// If changes will be lost, confirm by typing the target version. --yes is not
 /// enough for that; in scripts use --accept-rollback-to VERSION.
 ///
@@ -63,7 +69,7 @@ use crate::workflow::operation::Operation;
 ///   mfsctl restore-meta --from node2
 ///   mfsctl restore-meta --repair-volume
 ///   mfsctl restore-meta --from /srv/backup --accept-rollback-to 120034 --yes
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct RestoreMetaArgs {
     /// List everything that can be restored, the best copy first, and stop
@@ -91,6 +97,15 @@ pub struct RestoreMetaArgs {
     /// Repair a corrupt file system on the volume first
     #[arg(long, conflicts_with_all = ["list", "rehearse"])]
     pub repair_volume: bool,
+    /// Restore onto new volumes, even if an old one looks usable
+    #[arg(long, conflicts_with_all = ["list", "rehearse", "repair_volume"])]
+    pub rebuild_volumes: bool,
+    /// Confirm that volumes of this cluster are ERASED, if they must be rebuilt
+    #[arg(long, value_name = "CLUSTER", conflicts_with_all = ["list", "rehearse"])]
+    pub erase: Option<String>,
+    /// Erase a volume whose files cannot be read without saving a block image
+    #[arg(long, conflicts_with_all = ["list", "rehearse"])]
+    pub no_image: bool,
     /// Print what would be done and stop
     #[arg(long)]
     pub dry_run: bool,

@@ -3,6 +3,7 @@
 
 mod add;
 mod list;
+mod rebuild;
 mod remove;
 mod unregister;
 
@@ -21,7 +22,7 @@ use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::nodes;
 use crate::workflow::operation::Operation;
 
-/// List the nodes, add one, or remove one safely
+/// List the nodes, add one, remove one safely, or rebuild a master
 ///
 /// Examples:
 ///   mfsctl node list
@@ -95,6 +96,44 @@ enum NodeCommand {
     ///   mfsctl node remove 10.0.0.13
     #[command(verbatim_doc_comment)]
     Remove(NodeRemoveArgs),
+    /// Rebuild the standby master from the active one
+    ///
+    /// Use it after you have replaced a master or its disk, or if DRBD cannot use the
+    /// standby's volume. mfsctl saves what is readable on the old volume, erases it,
+    /// provisions the node, and waits until it has a full copy. The active master keeps
+    /// serving. You can interrupt the command at any time and run it again.
+    ///
+    /// To erase a volume with data, confirm by typing the node's name. --yes is not
+    /// enough for that; in scripts use --erase NODE. The command is refused unless the
+    /// other master serves.
+    ///
+    /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
+    /// refused and nothing changed, 4 not finished (run it again), 5 another operator
+    /// is at work, 130 interrupted.
+    ///
+    /// Examples:
+    ///   mfsctl node rebuild node1 --dry-run
+    ///   mfsctl node rebuild node1
+    ///   mfsctl node rebuild node1 --force --erase node1
+    #[command(verbatim_doc_comment)]
+    Rebuild(NodeRebuildArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct NodeRebuildArgs {
+    /// The standby master
+    node: String,
+    /// Confirm that the volume of this node is ERASED
+    #[arg(long, value_name = "NODE")]
+    erase: Option<String>,
+    /// Also rebuild a volume that DRBD still replicates to
+    #[arg(long)]
+    force: bool,
+    /// Erase a volume whose files cannot be read without saving a block image
+    #[arg(long)]
+    no_image: bool,
+    #[command(flatten)]
+    change: ChangeOptions,
 }
 
 #[derive(Debug, clap::Args)]
@@ -184,11 +223,12 @@ struct ScaleRequest<'a> {
     started_at: Instant,
 }
 
-/// Runs `mfsctl node add` or `mfsctl node remove`.
+/// Runs a subcommand of `mfsctl node`.
 pub fn run_node(context: &CommandContext, args: &NodeArgs) -> Result<()> {
     let started_at = Instant::now();
     match &args.command {
         NodeCommand::List => list::list_nodes(context),
+        NodeCommand::Rebuild(args) => rebuild::rebuild_node(context, args),
         NodeCommand::Add(a) => {
             let accept = &parse_accepted_checks(&a.accept, &[CheckName::StorageClasses])?;
             add::add_node_or_disk(

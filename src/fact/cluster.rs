@@ -51,12 +51,13 @@ fn is_primary_by_facts(cluster: &Cluster, facts: &HostFacts) -> bool {
 }
 
 /// Returns a node that has the virtual IP although the inventory does not list it as a master.
-/// Often it is the still active master of an earlier cluster on these machines.
+/// Often it is the still active master of an earlier cluster on these machines. The old master of a
+/// conversion is meant to have it.
 pub fn non_master_with_vip<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<&'a Node> {
-    cluster
-        .nodes
-        .iter()
-        .find(|node| facts_of(state, &node.name).is_some_and(|facts| facts.moosefs.has_vip))
+    let is_unexpected = |facts: &HostFacts| {
+        facts.moosefs.has_vip && !facts.conversion.is_some_and(|phase| phase.is_old_master())
+    };
+    cluster.nodes.iter().find(|node| facts_of(state, &node.name).is_some_and(is_unexpected))
 }
 
 /// Returns a previous virtual IP that a master still has while neither has the inventory's. In that
@@ -79,9 +80,17 @@ pub fn previous_vip_in_use(cluster: &Cluster, state: &ClusterState) -> Option<Ip
     })
 }
 
+/// Returns whether a conversion has chosen this master to serve next.
+pub fn is_chosen_by_conversion(facts: &HostFacts) -> bool {
+    facts
+        .conversion
+        .is_some_and(|phase| phase.chooses_master(facts.ha_agent.planned_stop.is_some()))
+}
+
 /// Returns the node that is, or is about to be, the active master. That is the only DRBD Primary,
-/// else the only holder of the virtual IP, else the only master with an UpToDate disk, else the
-/// preferred master. The same facts give the same node on every host.
+/// else the master that a conversion has chosen, else the only holder of the virtual IP, else the
+/// only master with an UpToDate disk, else the preferred master. The same facts give the same node
+/// on every host.
 pub fn active_master<'a>(cluster: &'a Cluster, state: &ClusterState) -> &'a Node {
     let masters = cluster.masters();
     let sole_master_where = |test: &dyn Fn(&HostFacts) -> bool| {
@@ -89,6 +98,7 @@ pub fn active_master<'a>(cluster: &'a Cluster, state: &ClusterState) -> &'a Node
         matching.next().filter(|_| matching.next().is_none()).copied()
     };
     sole_master_where(&|facts| is_primary_by_facts(cluster, facts))
+        .or_else(|| sole_master_where(&is_chosen_by_conversion))
         .or_else(|| sole_master_where(&|facts| facts.network.has_address(cluster.vip.address)))
         .or_else(|| {
             sole_master_where(&|facts| {

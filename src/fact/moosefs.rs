@@ -38,6 +38,7 @@ pub struct MooseFsFacts {
     /// connected to, by the master's port.
     pub masters: BTreeMap<u16, BTreeSet<Ipv4Addr>>,
     /// Addresses connected to the master's ports for metaloggers and chunkservers, by local port.
+    /// The client port has only those that are connected to the master's own address.
     pub peers: BTreeMap<u16, BTreeSet<Ipv4Addr>>,
     /// Masters: the content of DATA_PATH, whether or not the volume is mounted over it.
     pub data: MetadataDirListing,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use moosefs::metadata::{MetadataDirectory, MetadataFileKind};
 use remote::shell;
 
-use super::node_program::metadata_command;
+use super::node_program::{metadata_command, node_program_call, resolve_command};
 use super::{FactError, ProbeOutput, ProbeOutputs, ShellProbe, metadata_dir};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::layout::moosefs as moosefs_layout;
@@ -96,6 +96,15 @@ impl BuiltMetadata {
             changes: number("changes")?,
             last_time: number("last_time"),
         })
+    }
+}
+
+/// Makes the probe of the volume among `probes` read it even if DRBD has not attached it.
+pub fn probe_detached_volume(probes: &mut [ShellProbe]) {
+    let view = ["view", "--detached"].map(str::to_owned).into_iter();
+    let call = node_program_call(view.chain(metadata_command(&["gather", "@VIEW"])));
+    for probe in probes.iter_mut().filter(|probe| probe.name == VOLUME_PROBE_NAME) {
+        probe.script = format!("{} 2>&1", shell::shell_join(&resolve_command(&call)));
     }
 }
 

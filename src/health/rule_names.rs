@@ -28,6 +28,8 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
         "Checks that the metadata volume is mounted on the DRBD Primary and not on the other \
          master.",
     ),
+    ("volume-usable", "Checks that neither master's metadata volume has to be rebuilt."),
+    ("mount-addresses", "Checks that no mount uses a master's own address."),
     ("volume-space", "Checks that the metadata volume is not full or nearly full."),
     (
         "volume-corruption",

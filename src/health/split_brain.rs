@@ -109,7 +109,7 @@ impl ReplicationDiagnosis {
             ),
             Self::SizesDiffer => (
                 "no split brain: the sides refuse each other because their volumes differ in size",
-                "`mfsctl docs volumes differ` has the steps; never shrink a volume: that destroys \
+                "`mfsctl docs rebuild standby` has the steps; never shrink a volume: that destroys \
                  its data",
             ),
             Self::Disconnected => (
@@ -568,7 +568,7 @@ mod tests {
             ReplicationDiagnosis::SizesDiffer
                 .description_and_fix()
                 .1
-                .starts_with("`mfsctl docs volumes differ`")
+                .starts_with("`mfsctl docs rebuild standby`")
         );
         assert_eq!(
             with(&|a, b| (a.generation, b.generation) = (None, None)),

@@ -14,7 +14,7 @@ use crate::fact::unmanaged::UnmanagedMachine;
 use crate::fact::unmanaged::draft::InventoryDraft;
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
 use crate::fact::unmanaged::roles::{
-    find_vrrp_instance, keepalived_config_path, keepalived_config_text,
+    self, find_vrrp_instance, keepalived_config_path, keepalived_config_text,
 };
 use crate::inventory::layout::high_availability::KEEPALIVED_CONF;
 use crate::inventory::layout::storage::FSTAB;
@@ -104,6 +104,34 @@ pub fn assess_unmanaged_cluster(
     check_readable_secrets(machines, remarks);
     for machine in machines.iter().filter(|m| has_role(draft, m, NodeRole::Chunkserver)) {
         check_chunks_on_system_disk(draft, machine, remarks);
+    }
+}
+
+/// Works like [`assess_unmanaged_cluster`], for a cluster with the single master `old`.
+pub fn assess_single_master_cluster(
+    draft: &InventoryDraft,
+    machines: &[UnmanagedMachine],
+    old: &UnmanagedMachine,
+    remarks: &mut AdoptionRemarks,
+) {
+    let device = draft.resource.device.as_deref().unwrap_or_default();
+    for machine in machines {
+        // The conversion installs the packages of the new roles.
+        let current_roles = roles::detect_roles(machine, false);
+        let mut blockers =
+            Vec::from_iter(check_daemons_packaged(&current_roles, &machine.packages));
+        blockers.extend(check_units_not_masked(&current_roles, &machine.units));
+        if std::ptr::eq(machine, old) || has_role(draft, machine, NodeRole::Master) {
+            blockers.extend(find_boot_and_cron_conflicts(machine, device, &draft.mount_point));
+        }
+        for refusal in blockers {
+            remarks.add_for_machine(RemarkSeverity::Blocker, machine, refusal.found, refusal.fix);
+        }
+
+        other_software::check_other_software(draft, machine, remarks);
+        if current_roles.contains(&NodeRole::Chunkserver) {
+            check_chunks_on_system_disk(draft, machine, remarks);
+        }
     }
 }
 

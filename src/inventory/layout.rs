@@ -17,6 +17,8 @@ use self::{high_availability::*, moosefs::*, storage::*};
 pub use super::model::relative_path;
 use super::model::{Cluster, Node, NodeRole, VersionLine};
 
+/// The copy of the inventory without its secrets, on the masters and the nodes with backups.
+pub const INVENTORY_COPY: &str = "/var/lib/mfsctl/inventory.yaml";
 /// The directory of pending-work markers. A marker is set before a file changes and removed after
 /// its daemon has loaded the change.
 pub const PENDING_DIR: &str = "/var/lib/mfsctl/pending";
@@ -121,6 +123,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         PENDING_DIR,
         RESTORE_DIR,
         LEAVING_FILE,
+        moosefs::CONVERSION_PHASE_FILE,
         high_availability::SELINUX_MODULE,
     ]);
     if node.has_role(NodeRole::Master) {

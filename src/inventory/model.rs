@@ -55,6 +55,7 @@ use super::suggest::closest_match;
 use super::tree::{YamlNode, YamlValue};
 pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule, unit};
+use crate::inventory::copy::InventorySource;
 
 /// Returns `path` relative to `ancestor`, which is empty if both are the same. Returns `None` if
 /// `path` lies outside `ancestor`.
@@ -68,6 +69,9 @@ pub fn relative_path<'a>(path: &'a str, ancestor: &str) -> Option<&'a str> {
 pub struct Cluster {
     /// Name of the cluster; used in the journal, lock and messages.
     pub name: String,
+    /// The inventory as it was written.
+    #[serde(skip)]
+    pub source: InventorySource,
     /// All nodes, in inventory order.
     pub nodes: Vec<Node>,
     /// The indices of the two masters in `nodes`.

@@ -2,6 +2,7 @@
 //! [`resolve_cluster`].
 
 use super::check;
+use super::copy::InventorySource;
 use super::diagnostic::DiagnosticCollector;
 use super::document::InventoryDocument;
 use super::merge::{self, MergedNode};
@@ -33,6 +34,7 @@ pub fn resolve_cluster(
 
     Some(Cluster {
         name: doc.name.clone(),
+        source: InventorySource::default(),
         nodes: merged
             .iter()
             .zip(priorities)

@@ -499,13 +499,10 @@ mod tests {
     /// No master is active before a restore, so a stage that waits for one would fail.
     #[test]
     fn provision_before_a_restore_needs_no_active_master() {
-        let manual = include_str!("../../docs/disasters.md");
-        let skipped =
-            manual.split_once("--limit masters --skip ").unwrap().1.lines().next().unwrap();
         let hosts = Some(["node1".to_owned(), "node2".to_owned()].into());
         let scope = PlanScope {
             hosts,
-            skip: skipped.split(',').map(str::to_owned).collect(),
+            skip: crate::step::lifecycle::rebuild::STAGES_WITH_METADATA.map(str::to_owned).into(),
             ..PlanScope::default()
         };
         let plan = StepFixture::new().plan_playbook("provision", &scope);

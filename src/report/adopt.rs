@@ -8,6 +8,7 @@ use super::format::sanitize_line;
 use super::table::{self, plain_cell};
 use crate::fact::unmanaged::draft::InventoryDraft;
 use crate::fact::unmanaged::remark::{AdoptionRemark, RemarkSeverity};
+use crate::health::conversion::{ClientAtRisk, ClientRisk};
 use crate::inventory::model::NodeRole;
 
 /// Renders a table of the discovered machines with their addresses, roles, data disks and mounts.
@@ -70,6 +71,25 @@ pub fn render_remarks(remarks: &[AdoptionRemark]) -> String {
         }
     }
     text
+}
+
+/// Renders the clients that need attention before a conversion, or nothing if there are none.
+pub fn render_clients_at_risk(clients: &[ClientAtRisk]) -> String {
+    if clients.is_empty() {
+        return String::new();
+    }
+    let lines = clients.iter().map(|client| format!("\n- {}", describe_client_at_risk(client)));
+    format!("\n\nClients that need attention:{}", lines.collect::<String>())
+}
+
+/// Describes one such client, and what to do about it.
+pub fn describe_client_at_risk(client: &ClientAtRisk) -> String {
+    let ClientAtRisk { machine, mount_point, risk, advice } = client;
+    let problem = match risk {
+        ClientRisk::CannotFollow => "cannot follow the master",
+        ClientRisk::MayNotFollow | ClientRisk::NotInInventory => "is not in the inventory",
+    };
+    sanitize_line(&format!("{machine}:{mount_point} {problem}; {advice}"))
 }
 
 /// Builds the JSON document of a discovered cluster: the inventory, the nodes and the remarks.

@@ -3,9 +3,11 @@
 //! for example [`start_stop::STEPS`].
 
 pub mod adopt;
+pub mod conversion;
 pub mod doctor;
 pub mod maintenance;
 pub mod reboot;
+pub mod rebuild;
 pub mod removal;
 pub mod repair_volume;
 pub mod restore;

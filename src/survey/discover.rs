@@ -104,7 +104,7 @@ pub fn discover_machine(
 /// Describes the content and the suitability of a disk. An unsuitable disk counts as used, or the
 /// metadata and all chunks could end up on it: the smallest empty disks are often eMMC boot areas
 /// and the virtual media of a server's management controller.
-fn inspect_disk(blocks: &BlockDeviceFacts, disk: DiscoveredDisk) -> InspectedDisk {
+pub fn inspect_disk(blocks: &BlockDeviceFacts, disk: DiscoveredDisk) -> InspectedDisk {
     let faults = [
         (disk.origin == DiskOrigin::Virtual, "virtual: it may belong to a guest"),
         (disk.origin == DiskOrigin::Network, "network storage: it may belong to another machine"),

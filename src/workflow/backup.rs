@@ -5,11 +5,14 @@ mod source;
 
 use std::path::{Path, PathBuf};
 
+use backup::DownloadSpec;
 pub use backup::{MAX_MEMORY_PER_METADATA_BYTE, estimate_master_memory};
 use moosefs::protocol::MasterReport;
 use source::{BackupSource, SourceSelection};
 
-use crate::archive::{self, ArchiveError, BackupManifest, BackupStore, LastBackup, LastRehearsal};
+use crate::archive::{
+    self, ArchiveError, BackupManifest, BackupSourceRole, BackupStore, LastBackup, LastRehearsal,
+};
 use crate::context::CommandContext;
 use crate::engine::fleet::ssh_target;
 use crate::engine::history::state_dir;
@@ -17,7 +20,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
 use crate::fact::mount::{self, MountEntry, MountFacts};
 use crate::inventory::layout::storage::FSTAB;
-use crate::inventory::model::Cluster;
+use crate::inventory::model::{Cluster, Node};
 use crate::report;
 use crate::report::backup::BackupSummary;
 use crate::step::ClusterState;
@@ -70,7 +73,8 @@ pub fn create_backup(
 
     let mut operation = Operation::new(context, cluster)?;
     operation.journal_start_best_effort()?;
-    let outcome = download_and_store(request, &mut operation, &store, selection);
+    let outcome = source::resolve_backup_source(&mut operation, selection)
+        .and_then(|source| download_and_store(&mut operation, &store, source, request.quiet));
     let result = match &outcome {
         Ok((_, manifest)) if manifest.degraded.is_empty() => RunResult::Done,
         Ok(_) => RunResult::Incomplete,
@@ -170,18 +174,57 @@ impl CompletedBackup {
     }
 }
 
-/// Selects the source, downloads its files, and completes the backup in `store` with a manifest.
-/// Records it for `mfsctl status`, and returns its path and manifest.
-fn download_and_store<'a>(
-    request: &BackupRequest,
-    operation: &mut Operation<'a>,
+/// Backs up the metadata in `directory` of a master that is not part of the pair yet, and whose
+/// current state is `report`. Returns the path and the manifest of the backup in `store`.
+pub fn back_up_single_master(
+    operation: &mut Operation,
+    node: &Node,
+    directory: &str,
+    report: &MasterReport,
+    store: &Path,
+) -> Result<(PathBuf, BackupManifest)> {
+    let spec = DownloadSpec {
+        dir: directory.to_owned(),
+        id: report.info.metadata_id.filter(|id| *id != 0),
+        min_version: Some(report.info.metadata_version),
+    };
+    let source = BackupSource {
+        node,
+        role: BackupSourceRole::Master,
+        spec,
+        moosefs_version: Some(report.version_text.clone()),
+        warnings: Vec::new(),
+    };
+
+    let store = BackupStore::open(store).map_err(convert_archive_error)?;
+    let (path, manifest) = download_and_store(operation, &store, source, false)?;
+    if !manifest.degraded.is_empty() {
+        let problems = manifest.degraded.join("; ");
+        return Err(Error::failed(format!(
+            "the backup of {} is incomplete: {problems}",
+            node.name
+        ))
+        .hint("run this again after mfsmaster's next hourly save"));
+    }
+
+    // The download has its own connection, and may have outlasted the operation's.
+    for node in &operation.cluster.nodes {
+        let _ = operation.fleet.slot(&node.name).keep_alive();
+    }
+    Ok((path, manifest))
+}
+
+/// Downloads the files of `source`, and completes the backup in `store` with a manifest. Records it
+/// for `mfsctl status`, and returns its path and manifest.
+fn download_and_store(
+    operation: &Operation,
     store: &BackupStore,
-    selection: SourceSelection<'a>,
+    source: BackupSource,
+    quiet: bool,
 ) -> Result<(PathBuf, BackupManifest)> {
     let cluster = operation.cluster;
     let connector = operation.fleet.connector();
-    let BackupSource { node, role, spec, moosefs_version: moosefs, warnings } =
-        source::resolve_backup_source(operation, selection)?;
+    let BackupSource { node, role, spec, moosefs_version: moosefs, warnings } = source;
     let free_bytes =
         store.available_space().map_err(convert_archive_error)?.saturating_sub(RESERVED_FREE_BYTES);
     let interrupt = operation.interrupt.clone();
@@ -190,7 +233,7 @@ fn download_and_store<'a>(
         if interrupt.is_requested() {
             return Err("stopped by the operator; no backup was kept".to_owned());
         }
-        if !request.quiet {
+        if !quiet {
             let note = format!(
                 "{} of {}",
                 report::format::format_bytes(done),

@@ -24,7 +24,7 @@ use crate::report::print_message;
 use crate::step::ClusterState;
 pub use crate::survey::{survey_for_health, survey_node};
 use crate::workflow::daemons::{query_chunkserver_disks, query_master, without_dismissed_errors};
-use crate::workflow::operation::Operation;
+use crate::workflow::operation::{Operation, ensure_no_unfinished_conversion};
 
 /// A function that collects the facts of one node.
 pub type CollectFactsFn<'a> =
@@ -337,14 +337,19 @@ pub fn lock_and_take_snapshot(
     command_name: &str,
     dry_run: bool,
 ) -> error::Result<ClusterSnapshot> {
-    if dry_run {
-        return Ok(take_snapshot(operation));
-    }
-    let cluster = operation.cluster;
-    let (report, state) = operation.acquire_lock_during(command_name, |fleet, locks, sink| {
-        observe_cluster(cluster, fleet, &survey_node, Some(locks), sink)
-    })?;
-    Ok(ClusterSnapshot { report, state })
+    let snapshot = if dry_run {
+        take_snapshot(operation)
+    } else {
+        let cluster = operation.cluster;
+        let (report, state) = operation
+            .acquire_lock_during(command_name, |fleet, locks, sink| {
+                observe_cluster(cluster, fleet, &survey_node, Some(locks), sink)
+            })?;
+        ClusterSnapshot { report, state }
+    };
+
+    ensure_no_unfinished_conversion(command_name, &snapshot.state)?;
+    Ok(snapshot)
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::engine::interrupt::InterruptFlag;
 use crate::engine::lock::{LockError, OperatorLocks};
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
+use crate::fact::conversion::ConversionPhase;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::inventory::secret::Secret;
 use crate::playbook::plan::ClusterPlan;
@@ -124,15 +125,18 @@ impl<'a> Operation<'a> {
         dry_run: bool,
         hosts: &BTreeSet<String>,
     ) -> Result<ClusterState> {
-        if dry_run {
-            return Ok(self.observe_hosts(hosts));
-        }
+        let state = if dry_run {
+            self.observe_hosts(hosts)
+        } else {
+            let masters = self.cluster.names_with_role(NodeRole::Master);
+            let all = hosts.iter().cloned().chain(masters).collect();
+            self.acquire_lock_during(command_name, |fleet, locks, sink| {
+                fleet.observe_and_lock(&all, locks, sink)
+            })?
+        };
 
-        let masters = self.cluster.names_with_role(NodeRole::Master);
-        let all = hosts.iter().cloned().chain(masters).collect();
-        self.acquire_lock_during(command_name, |fleet, locks, sink| {
-            fleet.observe_and_lock(&all, locks, sink)
-        })
+        ensure_no_unfinished_conversion(command_name, &state)?;
+        Ok(state)
     }
 
     /// Runs `work`, which must take the operator lock on each master as it visits it, and keeps the
@@ -371,6 +375,19 @@ impl<'a> Operation<'a> {
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
         self.fleet.release_locks(&self.locked_masters, self.changed);
+    }
+}
+
+/// Refuses a command during a conversion that another command must finish. It could serve the
+/// volume while the current metadata is elsewhere.
+pub fn ensure_no_unfinished_conversion(command_name: &str, state: &ClusterState) -> Result<()> {
+    let mut phases = state.values().flatten().filter_map(|facts| facts.conversion);
+    match phases.find_map(ConversionPhase::exclusive_command) {
+        Some(command) if command != command_name => {
+            Err(Error::refused(format!("`mfsctl {command}` has not finished"))
+                .hint(format!("run `mfsctl {command}` again first")))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -63,8 +63,8 @@ pub fn check_resync_source(
                 "bring back the previous machine or disk of {replaced}: it has the newest metadata"
             ))
             .hint(
-                "if it is lost, `mfsctl restore-meta --list` shows the available copies: restore \
-                 one first (`mfsctl docs lost disk`)",
+                "if it is lost, `mfsctl restore-meta --list` shows the available copies, and \
+                 `mfsctl restore-meta` restores the best one (`mfsctl docs lost disk`)",
             ));
         }
         Ok(assessment) if assessment.force_level == ForceLevel::Claim => return Ok(None),

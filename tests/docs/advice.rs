@@ -15,6 +15,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("drbd-two-primaries", "two masters that stay elected need a network that drops VRRP"),
     ("split-brain", "a person chooses the side; group split-brain runs it"),
     ("drbd-unrelated", "a person chooses the side; group split-brain runs it"),
+    ("volumes-lost", "a person accepts the loss; group rebuild-volumes runs it"),
     ("drbd-unconfigured", "seen for a moment only; drbd-down has the same command"),
     ("drbd-disk-failed", "no disk of the lab fails; drbd-down has the same command"),
     ("changelog-torn", "it saves what is there; mfsmaster's next store ends the finding"),

@@ -13,8 +13,8 @@ use crate::operations::{
 };
 use crate::platforms::{lived_in, routed_vip, selinux, servers};
 use crate::provisioning::{
-    adopt, bad_environment, cluster_removal, config_trial, interrupted, inventory_changes, readme,
-    reference, renamed_nodes,
+    adopt, bad_environment, cluster_removal, config_trial, convert, interrupted, inventory_changes,
+    readme, reference, renamed_nodes,
 };
 use crate::recovery::{backup, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
@@ -68,6 +68,24 @@ pub const GROUPS: &[ScenarioGroup] = &[
     )
     .variant(adopt::METADATA_IN_MOUNT_POINT)
     .timed()
+    .in_every_command(),
+    ScenarioGroup::new("convert", inventory!("convert"), &[convert::SCENARIOS])
+        .variant("bookworm")
+        .timed(),
+    ScenarioGroup::new("convert-moosefs-4", inventory!("convert"), &[convert::SCENARIOS])
+        .variant("trixie")
+        .timed(),
+    ScenarioGroup::new("convert-killed", inventory!("convert"), &[convert::faults::KILL_SCENARIOS]),
+    ScenarioGroup::new(
+        "convert-power-cuts",
+        inventory!("convert"),
+        &[convert::faults::POWER_CUT_SCENARIOS],
+    ),
+    ScenarioGroup::new(
+        "convert-new-machines",
+        inventory!("convert"),
+        &[convert::new_machines::SCENARIOS],
+    )
     .in_every_command(),
     // Failover
     ScenarioGroup::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
@@ -129,6 +147,17 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("lost-disk", SMALL, &[restore::SETUP])
         .isolated(restore::lost_disk::SCENARIOS),
     ScenarioGroup::new("lost-masters", inventory!("rollback"), &[restore::rebuilt::SCENARIOS]),
+    ScenarioGroup::new(
+        "rebuild-standby",
+        inventory!("rollback"),
+        &[restore::one_command::SETUP, restore::one_command::STANDBY_SCENARIOS],
+    )
+    .in_every_command(),
+    ScenarioGroup::new(
+        "rebuild-volumes",
+        inventory!("rollback"),
+        &[restore::one_command::SETUP, restore::one_command::VOLUME_SCENARIOS],
+    ),
     ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS])
         .timed(),
     ScenarioGroup::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),

@@ -19,6 +19,7 @@ use std::thread;
 use std::time::Duration;
 
 use drbd_state::{DrbdDataState, DrbdResourceRole};
+use rustix::fs::{Mode, OFlags};
 
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, find_mount_source};
@@ -36,12 +37,15 @@ const REQUIRED_FREE_MIB: u64 = 16;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `view PROGRAM...`, which runs a program with the path of this side's data directory in
-/// `VIEW`, for reading. `VIEW_HOW` describes where that directory comes from.
-pub fn run_view(settings: &HaSettings, mut argv: impl Iterator<Item = OsString>) -> ExitCode {
+/// `VIEW`, for reading. `VIEW_HOW` describes where that directory comes from. With `--detached`
+/// before the program, it also reads a volume that DRBD has not attached.
+pub fn run_view(settings: &HaSettings, argv: impl Iterator<Item = OsString>) -> ExitCode {
+    let mut argv = argv.peekable();
+    let may_be_detached = argv.next_if(|argument| argument == "--detached").is_some();
     let Some(program) = argv.next() else { return log_failure("view: give a program", 64) };
     let mut reader = Command::new(&program);
     reader.args(argv);
-    let read = with_data_directory(settings, |directory, source| {
+    let run_reader = |directory: &Path, source: &str| {
         let exit_status = signals::with_signals_unblocked(|| {
             reader.env("VIEW", directory).env("VIEW_HOW", source).spawn()
         })
@@ -51,8 +55,52 @@ pub fn run_view(settings: &HaSettings, mut argv: impl Iterator<Item = OsString>)
             Ok(_) => Err("it cannot be read".to_owned()),
             Err(error) => Err(format!("{}: {error}", program.to_string_lossy())),
         }
-    });
+    };
+
+    let read = if may_be_detached && is_detached(settings) {
+        with_detached_data_directory(settings, run_reader)
+    } else {
+        with_data_directory(settings, run_reader)
+    };
     exit_code_for(read, "view")
+}
+
+/// Returns whether DRBD is known not to use the backing volume.
+pub fn is_detached(settings: &HaSettings) -> bool {
+    let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
+    let has_no_disk = !volume.is_up() || volume.disk == DrbdDataState::Diskless;
+
+    // A failed query of DRBD looks like a resource that is down, but DRBD opens its disk exclusively.
+    let open_exclusively = |device: String| {
+        rustix::fs::open(device, OFlags::RDONLY | OFlags::EXCL | OFlags::CLOEXEC, Mode::empty())
+    };
+    has_no_disk && backing_device(settings).is_ok_and(|device| open_exclusively(device).is_ok())
+}
+
+/// Works like [`with_data_directory`], for a volume that DRBD has not attached.
+fn with_detached_data_directory<T>(
+    settings: &HaSettings,
+    reader: impl FnOnce(&Path, &str) -> Result<T, String>,
+) -> Result<T, String> {
+    let read = with_snapshot(settings, reader)?;
+    is_detached(settings).then_some(read).ok_or("DRBD attached it while it was read".to_owned())
+}
+
+/// Calls `reader` with the data directory in a temporary snapshot of the backing volume.
+fn with_snapshot<T>(
+    settings: &HaSettings,
+    reader: impl FnOnce(&Path, &str) -> Result<T, String>,
+) -> Result<T, String> {
+    // The directory is missing if the HA agent has not run since the boot.
+    let _ = fs::create_dir_all(&settings.run_dir);
+    let _lock =
+        files::acquire_lock_file(&settings.run_dir.join("view.lock"), Duration::from_secs(30))
+            .ok_or("another view is open")?;
+    let _until_it_is_closed = signals::DeferredSignals::begin();
+
+    let snapshot = VolumeSnapshot { settings };
+    snapshot.unmount_and_remove();
+    reader(&snapshot.create_and_mount()?, "a snapshot of the volume")
 }
 
 /// Calls `reader` with this side's data directory and a description of its source, and returns the
@@ -103,14 +151,7 @@ pub fn with_data_directory<T>(
         );
     }
 
-    let _lock =
-        files::acquire_lock_file(&settings.run_dir.join("view.lock"), Duration::from_secs(30))
-            .ok_or("another view is open")?;
-    let _until_it_is_closed = signals::DeferredSignals::begin();
-    let snapshot = VolumeSnapshot { settings };
-    snapshot.unmount_and_remove();
-
-    let read = reader(&snapshot.create_and_mount()?, "a snapshot of the volume")?;
+    let read = with_snapshot(settings, reader)?;
     let volume_after = machine.read_drbd_state(settings);
     match received_before {
         None if volume_after.may_be_connected() => {

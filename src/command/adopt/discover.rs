@@ -5,10 +5,13 @@ use std::path::Path;
 
 use remote::shell::shell_quote;
 
+use super::AdoptArgs;
+use super::new_pair::choose_new_pair;
 use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
+use crate::fact::unmanaged::draft::{self, InventoryDraft};
 use crate::fact::unmanaged::remark::{AdoptionRemark, AdoptionRemarks, RemarkSeverity};
-use crate::fact::unmanaged::{draft, render};
+use crate::fact::unmanaged::{UnmanagedMachine, render};
 use crate::health::unmanaged;
 use crate::inventory::starter::generate_secret;
 use crate::inventory::{parse_inventory_text, rule};
@@ -18,16 +21,16 @@ use crate::workflow::new_inventory::{
     examine_machines, ssh_inventory_entries, write_new_inventory,
 };
 
-/// Inspects `hosts`, writes what it finds to a new inventory file at `path`, and prints the
+/// Inspects the hosts, writes what it finds to a new inventory file at `path`, and prints the
 /// machines and their risks.
 ///
 /// Changes nothing on the machines, and never overwrites an existing file.
 pub fn write_discovered_inventory(
     context: &CommandContext,
-    hosts: &[String],
-    cluster_name: &str,
+    args: &AdoptArgs,
     path: &Path,
 ) -> Result<()> {
+    let cluster_name = &args.name;
     rule::validate_plain_name(cluster_name)
         .map_err(|rule| Error::input(format!("--name {cluster_name:?}: {rule}")))?;
     if path.exists() {
@@ -35,19 +38,14 @@ pub fn write_discovered_inventory(
             .hint("name another file with --output"));
     }
 
-    let machines = examine_machines(context, hosts, |host_arg, ssh, node, transport| {
+    let machines = examine_machines(context, &args.hosts, |host_arg, ssh, node, transport| {
         let mut machine = survey::unmanaged::survey_unmanaged_machine(node, transport)?;
         host_arg.clone_into(&mut machine.ssh_target);
         machine.ssh = ssh_inventory_entries(ssh, None);
         Ok(machine)
     })?;
     let mut remarks = AdoptionRemarks::default();
-    let draft = draft::draft_inventory(&machines, cluster_name, &mut remarks).map_err(|fault| {
-        Error::input(format!("{fault}; nothing was written")).hint(
-            "name every machine of the cluster; `mfsctl docs built by hand` says what is needed",
-        )
-    })?;
-    unmanaged::assess_unmanaged_cluster(&draft, &machines, &mut remarks);
+    let draft = draft_and_assess(args, &machines, &mut remarks)?;
 
     let text = render::render_inventory(&draft, [&generate_secret(), &generate_secret()]);
     let display_path = path.display().to_string();
@@ -90,4 +88,34 @@ pub fn write_discovered_inventory(
             .to_owned(),
     });
     Ok(())
+}
+
+/// Drafts the inventory of a master pair, or of the pair that replaces a single master, and adds the
+/// remarks about it.
+fn draft_and_assess(
+    args: &AdoptArgs,
+    machines: &[UnmanagedMachine],
+    remarks: &mut AdoptionRemarks,
+) -> Result<InventoryDraft> {
+    let draft_error = |fault| {
+        Error::input(format!("{fault}; nothing was written")).hint(
+            "name every machine of the cluster; `mfsctl docs built by hand` says what is needed",
+        )
+    };
+
+    if let Some(old) = draft::find_single_master(machines) {
+        let pair = choose_new_pair(args, machines, old)?;
+        let draft =
+            draft::draft_conversion(machines, &args.name, &pair, remarks).map_err(draft_error)?;
+        unmanaged::assess_single_master_cluster(&draft, machines, old, remarks);
+        return Ok(draft);
+    }
+
+    let draft = draft::draft_inventory(machines, &args.name, remarks).map_err(draft_error)?;
+    if !args.masters.is_empty() || args.vip.is_some() || !args.disk.is_empty() {
+        return Err(Error::input("this cluster has two masters already; nothing was written")
+            .hint("--masters, --vip and --disk are only for a single master: leave them out"));
+    }
+    unmanaged::assess_unmanaged_cluster(&draft, machines, remarks);
+    Ok(draft)
 }

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::health::preflight::PostChangeCheck;
 use crate::inventory::model::NodeRole;
 use crate::playbook::plan::PlanScope;
+use crate::step::RunOptions;
 use crate::workflow::observe::{ClusterSnapshot, observe_until, take_snapshot};
 use crate::workflow::operation::Operation;
 use crate::workflow::switchover::SwitchoverDirection;
@@ -76,12 +77,23 @@ fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) ->
     })
 }
 
-/// Observes the hosts of `scope`, applies that part of the playbook, and adds the outcome to
-/// `results`. Returns one line, with secrets masked, for each host that stopped.
+/// Works like [`apply_stages_with`], with the options of an adoption.
 fn apply_stages(
     operation: &mut Operation,
     playbook: &str,
     scope: PlanScope,
+    results: &mut HostResults,
+) -> Result<Vec<String>> {
+    apply_stages_with(operation, playbook, scope, adoption_run_options(), results)
+}
+
+/// Observes the hosts of `scope`, applies that part of the playbook, and adds the outcome to
+/// `results`. Returns one line, with secrets masked, for each host that stopped.
+pub fn apply_stages_with(
+    operation: &mut Operation,
+    playbook: &str,
+    scope: PlanScope,
+    options: RunOptions,
     results: &mut HostResults,
 ) -> Result<Vec<String>> {
     let state = operation.observe_hosts(&scope.hosts_to_observe(operation.cluster));
@@ -89,7 +101,7 @@ fn apply_stages(
         playbook,
         operation.cluster,
         scope,
-        adoption_run_options(),
+        options,
         state,
     )?)?;
     let failures = run::format_stop_reasons(&stage_results)

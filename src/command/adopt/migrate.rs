@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use remote::CommandRequest;
 use serde_json::json;
 
-use super::{AdoptArgs, adoption_run_options, finish, undo};
+use super::{AdoptArgs, adoption_run_options, convert, finish, refusal_error, undo};
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::{self, HostResults};
@@ -18,7 +18,9 @@ use crate::fact::unmanaged::UnmanagedMachine;
 use crate::fact::unmanaged::draft::draft_inventory;
 use crate::fact::unmanaged::remark::{AdoptionRemark, AdoptionRemarks, RemarkSeverity};
 use crate::health::adoption::{self, RemainingAdoptionWork};
+use crate::health::conversion::remaining_conversion_work;
 use crate::health::preflight::{CheckName, PreflightCheck};
+use crate::health::requirements::BLOCKING_CHECKS;
 use crate::health::unmanaged;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::Node;
@@ -49,10 +51,19 @@ const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// Adopts the cluster of the inventory, resuming where an earlier run stopped. With `--undo` it
 /// reverts the preparation instead.
 pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
-    let accepted = change::parse_accepted_checks(&args.accept, &[CheckName::VirtualIp])?;
+    let mut skippable = vec![CheckName::VirtualIp, CheckName::OutsideClients];
+    skippable.extend(BLOCKING_CHECKS);
+    let accepted = change::parse_accepted_checks(&args.accept, &skippable)?;
+
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let state = operation.lock_and_observe("adopt", args.dry_run, &cluster.all_names())?;
+    let conversion =
+        remaining_conversion_work(&cluster, &state).map_err(|refusal| refusal_error(&[refusal]))?;
+    if let Some(remaining) = conversion {
+        return convert::convert_cluster(&mut operation, args, &accepted, remaining, state);
+    }
+
     let remaining = adoption::remaining_adoption_work(&cluster, &state)
         .map_err(|refusal| refusal_error(&[refusal]))?;
     if args.undo {
@@ -106,13 +117,6 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     finish_run(&mut operation, &record, |operation| {
         Ok(adoption_report(operation, &record, &failures))
     })
-}
-
-/// Combines refusals into one error that lists each problem and has each fix as a hint.
-fn refusal_error(reasons: &[StepRefusal]) -> Error {
-    let problems: Vec<&str> = reasons.iter().map(|r| r.found.as_str()).collect();
-    let error = Error::refused(format!("\n{}", problems.join("\n")));
-    reasons.iter().fold(error, |error, r| error.hint(r.fix.clone()))
 }
 
 /// Checks the preconditions, asks for confirmation, prepares both masters and performs the

@@ -3,7 +3,6 @@
 
 mod host;
 mod overview;
-mod prompt;
 mod roles;
 
 use std::collections::BTreeMap;
@@ -14,7 +13,6 @@ use ipnet::Ipv4Net;
 
 use self::host::{AssignedHost, DiscoveredHost, is_valid_node_name};
 use self::overview::print_discovered_hosts;
-use self::prompt::prompt_with_default;
 use self::roles::assign_roles;
 use super::address::{self, AddressReason, is_in_same_network};
 use super::flags::InventoryInitArgs;
@@ -30,6 +28,7 @@ use crate::survey::discover::{InspectedDisk, discover_machine};
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;
 use crate::workflow::new_inventory::{examine_machines, ssh_inventory_entries};
+use crate::workflow::prompt::prompt_with_default;
 use crate::workflow::vip_probe::run_arp_probe;
 
 /// Inspects the machines named in `args`, assigns their roles, addresses and disks, and returns the

@@ -2,12 +2,13 @@
 //! [`repair_and_restore`].
 
 use super::confirm::{confirm_restore, print_restore_plan, warn_if_space_is_short};
-use super::execute::{POST_INSTALL_STAGES, RestoreRun};
+use super::execute::{POST_INSTALL_STAGES, RestoreOutcome, RestoreRun};
 use super::outcome::finish_restore;
-use super::repair;
+use super::rebuild::{self, RebuiltVolumes};
+use super::repair::{self, RepairOutcome};
 use super::sources::{self, RestoreSnapshot, UnfinishedRestore};
 use super::target::{restore_check_context, select_target_master};
-use super::transfer;
+use super::volume_failure::offer_rebuild_after_failure;
 use super::{RestoreMetaArgs, apply_before_change, observe_without_lock, require_restore_choice};
 use crate::engine::run::HostResults;
 use crate::error::Result;
@@ -20,11 +21,13 @@ use crate::playbook;
 use crate::report;
 use crate::step::lifecycle::restore::{MetadataBuildSpec, MetadataRestore, takes_part_in_restore};
 use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts, ensure_preflight_passed};
-use crate::workflow::operation::Operation;
+use crate::workflow::operation::{Operation, ensure_no_unfinished_conversion};
+use crate::workflow::outcome::finish_convergence;
+use crate::workflow::rebuild::end_unfinished;
+use crate::workflow::restore_transfer;
 
-/// Restores the metadata from the best source, after repairing the volume's file system if
-/// `--repair-volume` is given and a repair is needed. Takes the operator lock unless this is a dry
-/// run.
+/// Restores the metadata from the best source. If necessary, it first rebuilds both volumes, or with
+/// `--repair-volume` repairs their file system. Takes the operator lock unless this is a dry run.
 pub fn repair_and_restore(
     operation: &mut Operation,
     args: &RestoreMetaArgs,
@@ -38,22 +41,49 @@ pub fn repair_and_restore(
             sources::observe_restore_sources(cluster, fleet, backups.to_vec(), Some(locks), sink)
         })??
     };
+    ensure_no_unfinished_conversion("restore-meta", &snapshot.state)?;
 
-    if !args.repair_volume {
-        return restore_metadata(operation, args, backups, &snapshot, None);
+    if let Some(reason) = rebuild::find_rebuild_reason(cluster, args, &snapshot)? {
+        return rebuild_and_restore(operation, args, backups, &reason, Some(snapshot));
     }
-    if !repair::volume_needs_repair(&snapshot) {
+    if args.repair_volume && repair::volume_needs_repair(&snapshot) {
+        return restore_after_repair(operation, args, backups, &snapshot);
+    }
+
+    if args.repair_volume {
         report::print_message(
             "no master has recorded corruption of the volume: it needs no repair",
         );
-        return restore_metadata(operation, args, backups, &snapshot, None);
     }
+    restore_metadata(operation, args, backups, &snapshot, None)
+}
 
-    let Some(repaired) = repair::repair_volume(operation, args, &snapshot)? else { return Ok(()) };
+/// The work on the volumes with which a run has begun.
+#[derive(Clone, Copy)]
+struct EarlierWork<'r> {
+    results: &'r HostResults,
+    /// After a rebuild, the metadata version that the operator has accepted.
+    accepted_version: Option<u64>,
+}
+
+fn restore_after_repair(
+    operation: &mut Operation,
+    args: &RestoreMetaArgs,
+    backups: &[RestoreSource],
+    snapshot: &RestoreSnapshot,
+) -> Result<()> {
+    let repaired = match repair::repair_volume(operation, args, snapshot)? {
+        RepairOutcome::DryRun => return Ok(()),
+        RepairOutcome::Repaired(results) => results,
+        RepairOutcome::Unrepairable(reason) => {
+            return rebuild_and_restore(operation, args, backups, reason, None);
+        }
+    };
+
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !takes_part_in_restore(node));
-    let restored = observe_without_lock(operation, backups).and_then(|snapshot| {
-        restore_metadata(operation, args, backups, &snapshot, Some(&repaired))
-    });
+    let repair = EarlierWork { results: &repaired, accepted_version: None };
+    let restored = observe_without_lock(operation, backups)
+        .and_then(|snapshot| restore_metadata(operation, args, backups, &snapshot, Some(repair)));
 
     restored.map_err(|error| {
         if operation.is_end_journaled() {
@@ -64,25 +94,55 @@ pub fn repair_and_restore(
     })
 }
 
+/// Rebuilds both volumes, and restores the metadata on them. Without a current `snapshot`, it
+/// observes the cluster first.
+fn rebuild_and_restore(
+    operation: &mut Operation,
+    args: &RestoreMetaArgs,
+    backups: &[RestoreSource],
+    reason: &str,
+    snapshot: Option<RestoreSnapshot>,
+) -> Result<()> {
+    let mut results = HostResults::new();
+    let run = || {
+        let snapshot = snapshot.map_or_else(|| observe_without_lock(operation, backups), Ok)?;
+        let rebuilt =
+            rebuild::rebuild_volumes(operation, args, backups, &snapshot, reason, &mut results)?;
+        let Some(RebuiltVolumes { accepted_version, from }) = rebuilt else { return Ok(()) };
+
+        let args = RestoreMetaArgs { from, ..args.clone() };
+        let rebuild = EarlierWork { results: &results, accepted_version: Some(accepted_version) };
+        let snapshot = observe_without_lock(operation, backups)?;
+        restore_metadata(operation, &args, backups, &snapshot, Some(rebuild))
+    };
+
+    run().map_err(|error| match operation.changed {
+        true => end_unfinished(operation, &results, error),
+        false => error,
+    })
+}
+
 /// Selects the source, asks for confirmation and restores the metadata, or resumes an unfinished
 /// restore. Does nothing if a master is serving and `--from` is not given.
 ///
-/// `repair_results` is set after a repair of the volume. The run has then already begun, and only a
-/// loss of changes needs the operator's confirmation.
+/// After `earlier` work, the run has already begun, and only a loss of changes that the operator has
+/// not accepted yet needs a confirmation.
 fn restore_metadata(
     operation: &mut Operation,
     args: &RestoreMetaArgs,
     backups: &[RestoreSource],
     snapshot: &RestoreSnapshot,
-    repair_results: Option<&HostResults>,
+    earlier: Option<EarlierWork>,
 ) -> Result<()> {
     let cluster = operation.cluster;
     let playbook = playbook::load_embedded_playbook("restore-meta")?;
     let live_version = snapshot.live_version();
-    let has_just_repaired = repair_results.is_some();
+    let has_begun = earlier.is_some();
+    let accepted_version = earlier.and_then(|earlier| earlier.accepted_version);
+    let follows_rebuild = rebuild::is_unfinished(cluster, &snapshot.state);
     let keeps_live_metadata = live_version.is_some() && args.from.is_none();
 
-    let may_resume = !args.start_over || has_just_repaired;
+    let may_resume = !args.start_over || has_begun;
     // An old restore is resumed only for its final stages, and only if a master is serving.
     let should_resume = |unfinished: &UnfinishedRestore| {
         may_resume && (!unfinished.is_stale || keeps_live_metadata)
@@ -104,7 +164,8 @@ fn restore_metadata(
             is_resumed,
             ..MetadataRestore::default()
         },
-        results: repair_results.cloned().unwrap_or_default(),
+        follows_rebuild,
+        results: earlier.map(|earlier| earlier.results.clone()).unwrap_or_default(),
         applied_plans: Vec::new(),
         unsaved_metaloggers: Vec::new(),
         metalogger_hints: unreachable_metalogger_hints(cluster, &snapshot.unreachable),
@@ -114,6 +175,9 @@ fn restore_metadata(
     // HA agent started a master by itself after the hold of an interrupted run expired.
     if unfinished.is_some_and(|unfinished| unfinished.installed || keeps_live_metadata) {
         return finish_earlier_restore(operation, args, snapshot, &mut restore);
+    }
+    if keeps_live_metadata && follows_rebuild {
+        return finish_earlier_rebuild(operation, args);
     }
     if keeps_live_metadata && let Some(version) = live_version {
         report::print_message(&format!("nothing to do: mfsmaster serves at version {version}"));
@@ -135,7 +199,7 @@ fn restore_metadata(
     let check_context = restore_check_context(cluster, snapshot, target);
     let preflight = preflight::run_preflight_checks(&restore.playbook.gates, &check_context);
     let plan = restore.plan_stages(cluster, snapshot, &[])?;
-    let resumed = resumed_run.as_deref().filter(|_| !has_just_repaired);
+    let resumed = resumed_run.as_deref().filter(|_| !has_begun);
     print_restore_plan(operation, args, snapshot, &assessment, &choice, &preflight, &plan, resumed);
     warn_if_space_is_short(snapshot, &choice, target);
 
@@ -146,11 +210,12 @@ fn restore_metadata(
         return Ok(());
     }
 
-    transfer::ensure_local_backup_intact(operation, &snapshot.sources[choice.base])?;
-    if !has_just_repaired || choice.loss.needs_acceptance() {
+    restore_transfer::ensure_local_backup_intact(operation, &snapshot.sources[choice.base])?;
+    let is_accepted = accepted_version.is_some_and(|accepted| choice.next >= accepted);
+    if !has_begun || (choice.loss.needs_acceptance() && !is_accepted) {
         confirm_restore(operation, args, snapshot, &choice)?;
     }
-    if !has_just_repaired {
+    if !has_begun {
         operation.journal_start()?;
     }
 
@@ -158,6 +223,14 @@ fn restore_metadata(
     // unless they could provide a copy.
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !takes_part_in_restore(node));
     let outcome = restore.apply_restore(operation, args, backups, snapshot, &choice);
+
+    let may_rebuild = live_version.is_none() && !follows_rebuild;
+    if may_rebuild
+        && matches!(outcome, Ok(RestoreOutcome::RolledBack(_) | RestoreOutcome::Paused))
+        && let Some(reason) = offer_rebuild_after_failure(operation, args, &restore.results)
+    {
+        return rebuild_and_restore(operation, args, backups, reason, None);
+    }
     finish_restore(operation, &restore, outcome)
 }
 
@@ -187,9 +260,28 @@ fn finish_earlier_restore(
         return change::report_dry_run(operation, &plan, false);
     }
 
-    operation.journal_start()?;
+    if !operation.changed {
+        operation.journal_start()?;
+    }
     let outcome = restore.apply_final_stages(operation, snapshot);
     finish_restore(operation, restore, outcome)
+}
+
+/// Completes the provisioning after a rebuild whose restore has finished.
+fn finish_earlier_rebuild(operation: &mut Operation, args: &RestoreMetaArgs) -> Result<()> {
+    let steps = "the restored metadata is served; the masters will be provisioned";
+    if args.dry_run {
+        report::print_planned_steps(steps);
+        return Ok(());
+    }
+
+    report::print_message(steps);
+    operation.journal_start()?;
+    let mut results = HostResults::new();
+    match rebuild::finish_rebuild(operation, &mut results) {
+        Ok(()) => finish_convergence(operation, &results, "in sync"),
+        Err(error) => Err(end_unfinished(operation, &results, error)),
+    }
 }
 
 /// Returns the nodes whose metalogger's copy is a part of `choice`.

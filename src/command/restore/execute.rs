@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use remote::CommandRequest;
 
+use super::rebuild::finish_rebuild;
 use super::sources::{self, RestoreSnapshot};
 use super::target::{plan_on_reachable_nodes, restore_check_context};
-use super::transfer::transfer_source;
 use super::{RestoreMetaArgs, apply_before_change, observe_without_lock};
 use crate::engine::run::{self, HostResult, HostResults, HostStop, StopKind};
 use crate::error::{Error, Result};
@@ -25,6 +25,7 @@ use crate::step::lifecycle::restore::{
 };
 use crate::workflow::observe;
 use crate::workflow::operation::Operation;
+use crate::workflow::restore_transfer::transfer_source;
 use crate::workflow::switchover::verify::StallTimer;
 
 /// Stages that stop the service and save all copies. They run before the source is finally
@@ -62,6 +63,8 @@ pub enum RestoreOutcome {
 pub struct RestoreRun {
     /// Whether the volume was repaired for this restore.
     pub follows_repair: bool,
+    /// Whether both volumes were rebuilt for this restore, so the masters are not complete yet.
+    pub follows_rebuild: bool,
     pub playbook: Playbook,
     pub restoring: MetadataRestore,
     pub results: HostResults,
@@ -124,7 +127,7 @@ impl RestoreRun {
             };
 
         if self.apply_stages(operation, &current, INSTALL_STAGES)? {
-            return Ok(RestoreOutcome::Serving(self.verify_cluster(operation, snapshot)));
+            return self.complete_and_verify(operation, snapshot);
         }
 
         let is_old_metadata_in_place =
@@ -246,7 +249,18 @@ impl RestoreRun {
         if !self.apply_stages(operation, snapshot, POST_INSTALL_STAGES)? {
             return Ok(RestoreOutcome::Incomplete);
         }
-        Ok(RestoreOutcome::Serving(self.verify_cluster(operation, snapshot)))
+        self.complete_and_verify(operation, snapshot)
+    }
+
+    fn complete_and_verify(
+        &mut self,
+        operation: &mut Operation,
+        before: &RestoreSnapshot,
+    ) -> Result<RestoreOutcome> {
+        if self.follows_rebuild {
+            finish_rebuild(operation, &mut self.results)?;
+        }
+        Ok(RestoreOutcome::Serving(self.verify_cluster(operation, before)))
     }
 
     /// Repeats the playbook's checks of the service, as clients see it, until all pass, the return

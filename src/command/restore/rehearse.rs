@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::sources::RestoreSnapshot;
-use super::transfer::{self, run_slow_command, transfer_source};
 use super::{RestoreMetaArgs, apply_before_change, require_restore_choice};
 use crate::archive::LastRehearsal;
 use crate::engine::history;
@@ -21,6 +20,7 @@ use crate::report::{self, format};
 use crate::step;
 use crate::step::lifecycle::restore::{MetadataBuildSpec, build_command};
 use crate::workflow::operation::Operation;
+use crate::workflow::restore_transfer::{self, run_slow_command, transfer_source};
 use crate::workflow::{backup, master, nodes};
 
 /// The result and the timings of a successful restore rehearsal.
@@ -266,7 +266,9 @@ fn remove_rehearsal_files(
         }
     }
 
-    if let Ok(local_dir) = transfer::local_staging_directory(&operation.cluster.name, run_id) {
+    if let Ok(local_dir) =
+        restore_transfer::local_staging_directory(&operation.cluster.name, run_id)
+    {
         let _ = std::fs::remove_dir_all(local_dir);
     }
 }

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::sources::{self, RestoreSnapshot};
 use super::target::{plan_on_reachable_nodes, restore_check_context, select_target_master};
+use super::volume_failure::offer_rebuild_after_failure;
 use super::{RestoreMetaArgs, apply_before_change};
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
@@ -60,15 +61,21 @@ pub fn volume_needs_repair(snapshot: &RestoreSnapshot) -> bool {
     recorded || (snapshot.live_version().is_none() && !readable)
 }
 
+/// How a repair has ended, unless it has ended the run.
+pub enum RepairOutcome {
+    DryRun,
+    Repaired(HostResults),
+    /// The volume cannot be repaired, for this reason, and the operator may confirm a rebuild.
+    Unrepairable(&'static str),
+}
+
 /// Shows the plan, asks for confirmation, stops the service and repairs the volume's file system.
 /// Automatic failover stays on hold for the restore that follows.
-///
-/// Returns the results of the hosts, or `None` after a dry run.
 pub fn repair_volume(
     operation: &mut Operation,
     args: &RestoreMetaArgs,
     snapshot: &RestoreSnapshot,
-) -> Result<Option<HostResults>> {
+) -> Result<RepairOutcome> {
     let cluster = operation.cluster;
     let playbook = playbook::load_embedded_playbook("repair-volume")?;
 
@@ -107,7 +114,7 @@ pub fn repair_volume(
         let steps = "after the repair, the metadata is restored from the best copy";
         report::print_message(steps);
         report::record_planned_steps(steps);
-        return Ok(None);
+        return Ok(RepairOutcome::DryRun);
     }
 
     let question = "repair the file system on the metadata volume, then restore the metadata from \
@@ -116,14 +123,17 @@ pub fn repair_volume(
 
     let results = operation.run_plan(&plan);
     if run::all_succeeded(&results) {
-        return Ok(Some(results));
+        return Ok(RepairOutcome::Repaired(results));
+    }
+    if let Some(reason) = offer_rebuild_after_failure(operation, args, &results) {
+        return Ok(RepairOutcome::Unrepairable(reason));
     }
     Err(abort_failed_repair(operation, &plan, &results, is_resumed))
 }
 
 /// Returns the restore that the repair belongs to: an unfinished one that can be resumed, or else
 /// a new one.
-fn new_or_resumed_restore(
+pub fn new_or_resumed_restore(
     operation: &Operation,
     args: &RestoreMetaArgs,
     snapshot: &RestoreSnapshot,
@@ -203,7 +213,7 @@ fn abort_failed_repair(
         ),
     )
     .hint(RERUN_HINT)
-    .hint("if xfs_repair cannot repair it, create a new file system: see `mfsctl docs disasters`")
+    .hint("if xfs_repair cannot repair it, `mfsctl restore-meta --rebuild-volumes` creates new volumes")
 }
 
 /// Rewords an error that ended the restore before its first action. After a repair the service is

@@ -18,6 +18,7 @@ use crate::error::{Error, Result, quote_if_needed};
 use crate::fact::drbd_status::DrbdDataState;
 use crate::fact::restore::{self, RestoreFacts};
 use crate::health::ClusterReport;
+use crate::health::rebuild::{explain_lost_volumes, is_rebuild_unfinished};
 use crate::health::restore::{
     RestoreAssessment, RestoreEvidence, RestoreSource, RestoreSourceKind, assess_restore_sources,
 };
@@ -26,6 +27,7 @@ use crate::step::lifecycle::restore::takes_part_in_restore;
 use crate::step::{ClusterState, facts_of, survey_failure_reason};
 use crate::survey;
 use crate::workflow::observe;
+use crate::workflow::rebuild::require_reachable_masters;
 
 /// Maximum duration of the probe on one node. The node reads its changelogs completely, which means
 /// gigabytes per hour and copy, and a source that is not read is not used.
@@ -203,11 +205,16 @@ fn probe_servers(
     let servers =
         cluster.nodes.iter().filter(|n| n.roles.iter().any(|role| *role != NodeRole::Client));
     let names = servers.map(|node| node.name.clone()).collect();
+
+    // A volume that DRBD does not use is a source only if no other could serve.
+    let reads_detached = require_reachable_masters(cluster, state).is_ok_and(|masters| {
+        is_rebuild_unfinished(masters) || explain_lost_volumes(cluster, masters).is_some()
+    });
     let probe_results = fleet.for_each_host(&names, |node, slot, semaphore| {
         facts_of(state, &node.name).ok_or_else(|| survey_failure_reason(state, &node.name))?;
         semaphore.with_permit(|| {
             let transport = slot.transport().ok_or("the connection is lost")?;
-            probe_restore_facts(cluster, node, transport)
+            probe_restore_facts(cluster, node, reads_detached, transport)
         })
     });
 
@@ -248,13 +255,17 @@ fn find_unread_side(
 fn probe_restore_facts(
     cluster: &Cluster,
     node: &Node,
+    reads_detached: bool,
     transport: &mut dyn Transport,
 ) -> std::result::Result<RestoreFacts, String> {
     if takes_part_in_restore(node) {
         program::ensure_node_program(transport).map_err(|e| e.to_string())?;
     }
-    let outputs =
-        survey::run_probes(node, transport, &restore::restore_probes(node), SOURCE_PROBE_TIMEOUT)?;
+    let mut probes = restore::restore_probes(node);
+    if reads_detached {
+        restore::probe_detached_volume(&mut probes);
+    }
+    let outputs = survey::run_probes(node, transport, &probes, SOURCE_PROBE_TIMEOUT)?;
     restore::parse_restore_facts(cluster, node, &outputs).map_err(|e| e.to_string())
 }
 

@@ -23,6 +23,7 @@ use crate::workflow::change::{
     ensure_no_downgrade, ensure_no_refused_or_unknown_hosts, secret_replacement_warning,
 };
 use crate::workflow::copies::ensure_no_copy_loss;
+use crate::workflow::inventory_copy::store_inventory_copy;
 use crate::workflow::observe::{start_operation_with_snapshot, take_snapshot_quietly};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished_error;
@@ -120,6 +121,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         return Err(unfinished_error(&operation, &lines.join("\n")));
     }
     outcome?;
+    store_inventory_copy(&mut operation);
 
     let observed = operation.wait_until(&success_message, JOIN_TIMEOUT, |operation, _| {
         let pending =

@@ -57,8 +57,11 @@ fn processes_script(cluster: &Cluster, node: &Node) -> String {
     let loggers = moosefs_layout::port_for_metaloggers(cluster);
     let servers = moosefs_layout::port_for_chunkservers(cluster);
     if node.has_role(NodeRole::Master) {
-        let peers =
-            format!("^ *[0-9]+: [0-9A-F]+:({loggers:04X}|{servers:04X}) [0-9A-F]+:[0-9A-F]+ 01 ");
+        let own_address = u32::from_le_bytes(node.address.octets());
+        let direct = format!("{own_address:08X}:{:04X}", master_client_port(cluster));
+        let peers = format!(
+            "^ *[0-9]+: ([0-9A-F]+:({loggers:04X}|{servers:04X})|{direct}) [0-9A-F]+:[0-9A-F]+ 01 "
+        );
         script += &format!(
             "kernel=$(grep -hsE '{daemons}|{peers}' /proc/[0-9]*/stat /proc/net/tcp \
              /proc/net/tcp6)\n"

@@ -2,6 +2,7 @@
 //! anywhere, empty values and malformed lines. Start with [`parse_daemon_settings`] and
 //! [`parse_fstab_mounts`].
 
+use crate::fact::hosts::DEFAULT_MASTER_HOST;
 use crate::inventory::model::{ClientMount, ExportRule, MountForm, TopologyEntry};
 use crate::inventory::mount_option;
 use crate::inventory::secret::Secret;
@@ -165,9 +166,6 @@ pub struct DiscoveredMount {
     /// The master's host name or address; [`DEFAULT_MASTER_HOST`] if none is given.
     pub master: String,
 }
-
-/// The name that mfsmount takes when none is given.
-pub const DEFAULT_MASTER_HOST: &str = "mfsmaster";
 
 /// Returns a mount at `path` with the default master and no options.
 fn default_mount(path: &str) -> DiscoveredMount {

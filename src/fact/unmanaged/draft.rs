@@ -5,12 +5,14 @@ mod chunkserver;
 mod master;
 mod nodes;
 mod settings;
+mod single_master;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use master::draft_master_config;
-use nodes::{ClusterOutline, address_in_vip_network, draft_nodes};
+use nodes::{ClusterOutline, MasterSetup, address_in_vip_network, draft_nodes};
+pub use single_master::{NewPair, draft_conversion, find_single_master};
 
 use super::config::{self, setting_value};
 use super::ha_config::{self, DrbdResourceConfig};
@@ -101,10 +103,10 @@ pub fn draft_inventory(
     })?;
 
     let data = roles::locate_metadata(active, &pair.device, remarks)?;
-    let master = draft_master_config(active, vip, remarks)?;
+    let master = draft_master_config(active, vip, true, remarks)?;
     let master_name = roles::find_master_host_name(machines, vip);
 
-    let cluster = ClusterOutline { pair: &pair, vip, prefix, master: &master };
+    let cluster = ClusterOutline { setup: MasterSetup::Pair(&pair), vip, prefix, master: &master };
     let nodes = draft_nodes(machines, &cluster, remarks)?;
     note_dropped_ha_settings(&masters, vip, remarks);
 

@@ -6,24 +6,36 @@ use std::net::Ipv4Addr;
 use super::UnmanagedMachine;
 use super::config::{self, DiscoveredMount};
 use super::remark::{AdoptionRemarks, RemarkSeverity};
+use crate::fact::conversion::can_follow;
 use crate::inventory::layout::moosefs::MOUNT_CFG;
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{ClientMount, ExportRule};
 use crate::inventory::secret::Secret;
 use crate::inventory::{export, mount_option, rule};
 
+/// The addresses at which mounts may reach this cluster's master.
+pub struct MasterService<'a> {
+    pub vip: Ipv4Addr,
+    pub masters: [&'a UnmanagedMachine; 2],
+    /// The single master, if the cluster is to be converted. Mounts may still use its address.
+    pub old_master: Option<&'a UnmanagedMachine>,
+}
+
 /// Returns the machine's mounts of this cluster for the inventory: those in fstab, then those in
 /// rc.local, then any others that are mounted. `exports` and `node_address` determine which mounts
 /// the master refuses. Adds remarks about mounts that are left out, change or block the adoption.
 pub fn draft_mounts(
     machine: &UnmanagedMachine,
-    vip: Ipv4Addr,
-    masters: [&UnmanagedMachine; 2],
+    service: &MasterService,
     (node_address, exports): (Ipv4Addr, &[ExportRule]),
     remarks: &mut AdoptionRemarks,
 ) -> Vec<ClientMount> {
+    let MasterService { vip, masters, old_master } = *service;
+    if old_master.is_none() {
+        check_trash_mounts(machine, vip, masters, remarks);
+    }
+
     let mut all: Vec<DiscoveredMount> = Vec::new();
-    check_trash_mounts(machine, vip, masters, remarks);
     for (source, mut discovered) in
         boot_time_mounts(machine).into_iter().chain(active_mounts(machine))
     {
@@ -61,7 +73,7 @@ pub fn draft_mounts(
             continue;
         }
 
-        note_mount_changes(machine, source, &discovered, vip, remarks);
+        note_mount_changes(machine, source, &discovered, service, remarks);
         drop_invalid_options(machine, &mut discovered.mount, remarks);
         all.push(discovered);
     }
@@ -148,10 +160,20 @@ fn note_mount_changes(
     machine: &UnmanagedMachine,
     source: &str,
     discovered: &DiscoveredMount,
-    vip: Ipv4Addr,
+    service: &MasterService,
     remarks: &mut AdoptionRemarks,
 ) {
-    if resolve_host(machine, &discovered.master).is_some_and(|address| address != vip) {
+    let vip = service.vip;
+    if let Some(old) = service.old_master {
+        if !can_follow(&discovered.master, vip, old.name(), std::ptr::eq(machine, old)) {
+            remarks.add_for_machine(
+                RemarkSeverity::Change,
+                machine,
+                format!("{} is mounted from {}", discovered.mount.path, discovered.master),
+                "that stays with the old master, so it must be remounted: `mfsctl adopt --remount`",
+            );
+        }
+    } else if resolve_host(machine, &discovered.master).is_some_and(|address| address != vip) {
         let description = format!(
             "{source} mounts {} from {}, not from the virtual IP",
             discovered.mount.path, discovered.master

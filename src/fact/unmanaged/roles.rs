@@ -9,6 +9,7 @@ use super::config;
 use super::ha_config::{self, DrbdResourceConfig, VrrpInstance};
 use super::mounts::boot_time_mounts;
 use super::remark::{AdoptionRemarks, RemarkSeverity};
+use crate::fact::hosts::DEFAULT_MASTER_HOST;
 use crate::inventory::layout::high_availability::{HA_CONF, KEEPALIVED_CONF};
 use crate::inventory::layout::{moosefs as moosefs_layout, relative_path};
 use crate::inventory::model::NodeRole;
@@ -341,7 +342,7 @@ pub fn find_virtual_ip(
         .flat_map(|vrrp| vrrp.addresses)
         .collect();
     let default_name_addresses =
-        masters.iter().filter_map(|m| m.discovery.names.get(config::DEFAULT_MASTER_HOST));
+        masters.iter().filter_map(|m| m.discovery.names.get(DEFAULT_MASTER_HOST));
     let named = default_name_addresses
         .chain(machines.iter().flat_map(|m| m.discovery.names.values()))
         .copied();
@@ -359,8 +360,8 @@ pub fn find_master_host_name(machines: &[UnmanagedMachine], vip: Ipv4Addr) -> St
     let used = names
         .filter(|(name, address)| **address == vip && rule::validate_host_name(name).is_ok())
         .map(|(name, _)| name.as_str());
-    used.max_by_key(|name| usize::from(*name == config::DEFAULT_MASTER_HOST))
-        .unwrap_or(config::DEFAULT_MASTER_HOST)
+    used.max_by_key(|name| usize::from(*name == DEFAULT_MASTER_HOST))
+        .unwrap_or(DEFAULT_MASTER_HOST)
         .to_owned()
 }
 

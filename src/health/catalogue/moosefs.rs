@@ -188,6 +188,10 @@ super::entries! {
         "The mount hangs, or belongs to another cluster.",
         "Check that the node can reach the virtual IP on the client port. If it can: `mfsctl \
          client umount NODE`, then `mfsctl client mount NODE`.";
+    MOUNT_BYPASSES_VIP: Warning "mount-bypasses-vip", "a mount uses a master's own address",
+        "The mount hangs after the next failover or switchover.",
+        "Remount it from the virtual IP or its name. For a client in the inventory, `mfsctl client \
+         mount NODE` does that.";
     PROTOCOL_OPEN: Notice "protocol-open",
         "the master's ports accept commands, or hand out metadata, without a password",
         "Anyone who can reach the client port can read everything, put chunkservers into \

@@ -117,14 +117,22 @@ super::entries! {
     DRBD_PEER_TOO_SMALL: Critical "drbd-peer-too-small",
         "DRBD refuses the peer because its disk is too small",
         "Nothing is replicated.",
-        "See `mfsctl docs volumes differ`: growing the volumes is not possible while the masters \
+        "See `mfsctl docs rebuild standby`: growing the volumes is not possible while the masters \
          refuse each other.";
     VOLUME_SIZES_DIFFER: Warning "volume-sizes-differ",
         "the logical volumes under DRBD differ in size",
         "DRBD uses the size of the smaller volume. If the larger volume is recreated, DRBD rejects \
          the smaller one.",
         "`mfsctl grow --size SIZE`, with the size of the larger volume, extends and compares both \
-         volumes. If the masters are not connected: `mfsctl docs volumes differ`.";
+         volumes. If the masters are not connected: `mfsctl docs rebuild standby`.";
+    VOLUME_NEEDS_REBUILD: Critical "volume-needs-rebuild",
+        "the standby's metadata volume cannot be used",
+        "Only one copy of the metadata is left, and the standby cannot take over.",
+        "`mfsctl node rebuild NODE` saves what is readable, and copies the active master's volume.";
+    VOLUMES_LOST: Critical "volumes-lost", "neither master has a volume that it could serve",
+        "The cluster stays down until the metadata is restored.",
+        "If a lost disk can be reattached, do that. Otherwise `mfsctl restore-meta` creates new \
+         volumes, and restores the best copy of the metadata.";
     DRBD_WAITING: Warning "drbd-waiting", "DRBD is waiting for the peer",
         "Changes are on one machine only until the peer is back.",
         "Check that the other master is running, and that no firewall blocks the port. See also \
@@ -158,11 +166,12 @@ super::entries! {
          if the other master cannot take over, which causes an outage. While automatic failover is \
          paused, it uses the peer's disk over the network, and stops when the peer stops.",
         "Check the disk and the kernel log. If the disk is healthy or new: `mfsctl provision \
-         --limit NODE --only storage,drbd`.";
+         --limit NODE --only storage,drbd`. If DRBD still does not attach it: `mfsctl node \
+         rebuild NODE`.";
     DRBD_DISK_FAILED: Critical "drbd-disk-failed", "DRBD's backing disk failed",
         "Only one copy of the metadata is left.",
-        "Replace the disk (`mfsctl docs replace master disk`), then run `mfsctl provision --limit \
-         NODE --only storage,drbd`: it recreates the volume and starts a resync.";
+        "Replace the disk (`mfsctl docs replace master disk`), then run `mfsctl node rebuild \
+         NODE`: it recreates the volume and starts a resync.";
     DRBD_INCONSISTENT: Critical "drbd-inconsistent", "a copy of the metadata volume is not usable",
         "The copy was never synchronised, or a resync was interrupted: this master cannot take \
          over.",

@@ -172,6 +172,11 @@ check_names! {
     NoNewProblems = "no-new-problems":
         "After a reboot, the cluster must have no new warnings or critical findings. Version \
          differences between the masters are ignored, because they last until both are updated.",
+    // Before a conversion stops the single master.
+    OutsideClients = "outside-clients":
+        "Every client outside the inventory must be connected to the virtual IP. One that was \
+         mounted by a name follows too once that name resolves to the virtual IP, but mfsctl cannot \
+         see that.",
     // Before the masters get a virtual IP.
     VirtualIp = "virtual-ip":
         "No host other than the masters may answer ARP requests for the virtual IP, and at least \

@@ -1,9 +1,12 @@
-//! The health rule for the clients' mounts: [`check_client_mounts`].
+//! The health rules for the clients' mounts: [`check_client_mounts`] and [`check_mounts_use_vip`].
+
+use std::net::Ipv4Addr;
 
 use ::moosefs::protocol::ClientSession;
 
 use super::super::catalogue::moosefs;
-use super::super::{ClusterReport, Findings, MountView, NodeView};
+use super::super::{CLUSTER, ClusterReport, Findings, MountView, NodeView};
+use crate::fact::conversion::is_same_host_name;
 use crate::fact::ha_agent::master_client_port;
 use crate::files::path;
 use crate::inventory::model::NodeRole;
@@ -22,6 +25,48 @@ pub fn check_client_mounts(report: &ClusterReport, findings: &mut Findings) {
                 check_mount_session(report, node, mount, findings);
             }
         }
+    }
+}
+
+/// Reports the machines, in the inventory or not, that have mounted a master's own address.
+pub fn check_mounts_use_vip(report: &ClusterReport, findings: &mut Findings) {
+    let Some(master_report) = report.master_report() else { return };
+    let port = master_client_port(&report.inventory);
+    let expected = format!("a connection to {}", report.vip);
+
+    for master in report.with_role(NodeRole::Master) {
+        let direct_clients = master.facts.moosefs.peers.get(&port).into_iter().flatten();
+
+        // Monitoring has no session, and mfsctl itself queries a master from that master.
+        for address in direct_clients.filter(|address| !report.is_source_address(master, **address))
+        {
+            let is_mount = |s: &ClientSession| s.address == *address && s.connections > 0;
+            if master_report.sessions.iter().any(is_mount) {
+                let message = format!("a mount is connected to the address of {}", master.name);
+                findings.add(
+                    &moosefs::MOUNT_BYPASSES_VIP,
+                    &report.name_of(*address),
+                    message,
+                    &expected,
+                );
+            }
+        }
+
+        for mount in &master.facts.mounts.mounted {
+            let is_own = |host: &&str| {
+                is_same_host_name(host, &master.name)
+                    || *host == "localhost"
+                    || host.parse().is_ok_and(|a: Ipv4Addr| a == master.address || a.is_loopback())
+            };
+            if let Some(host) = mount.master_host().filter(is_own) {
+                let message = format!("{} is mounted from {host}", mount.target);
+                findings.add(&moosefs::MOUNT_BYPASSES_VIP, &master.name, message, &expected);
+            }
+        }
+    }
+
+    if findings.items.is_empty() {
+        findings.add_ok(CLUSTER, "no mount uses a master's own address", expected);
     }
 }
 
@@ -120,5 +165,24 @@ fn check_mount_session(
             "mounted, with a session",
         ),
         (None, _) | (Some(true), false) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::testing::{client_session, healthy_report};
+
+    #[test]
+    fn only_a_client_with_a_session_at_a_masters_own_address_is_reported() {
+        let client = Ipv4Addr::new(10, 0, 0, 1);
+        let monitor = Ipv4Addr::new(10, 0, 0, 2);
+        let mut report = healthy_report();
+        report.master_report_mut().sessions.push(client_session(client, 99));
+        report.facts_mut("node1").moosefs.peers.insert(9421, [client, monitor].into());
+
+        let findings = crate::health::evaluate_health(&report);
+        let found = findings.iter().filter(|f| f.id == Some(moosefs::MOUNT_BYPASSES_VIP.id));
+        assert_eq!(Vec::from_iter(found.map(|f| f.subject.as_str())), ["10.0.0.1"]);
     }
 }

@@ -8,6 +8,7 @@ use super::super::local::NodeLocalState;
 use super::super::node_view::standby_firewall_obstacle;
 use super::super::{ClusterReport, Findings, NodeView, Severity, drbd};
 use crate::fact::ha_agent::{configured_vip, manages_vip};
+use crate::fact::hosts::resolve_in_hosts_file;
 use crate::fact::{HostFacts, capability};
 use crate::inventory::layout::alerts::PATH_UNIT;
 use crate::inventory::layout::moosefs as moosefs_layout;
@@ -339,13 +340,7 @@ fn wrong_vip_addresses_in_hosts(cluster: &Cluster, facts: &HostFacts) -> Option<
         return None;
     }
 
-    let address = |line: &str| {
-        let mut words = line.split('#').next()?.split_whitespace();
-        let address: Ipv4Addr = words.next()?.parse().ok()?;
-        words.any(|name| name.eq_ignore_ascii_case(&vip.name)).then_some(address)
-    };
-    let addresses: Vec<Ipv4Addr> =
-        facts.files.content(HOSTS)?.lines().filter_map(address).collect();
+    let addresses = resolve_in_hosts_file(facts.files.content(HOSTS)?, &vip.name);
     (!addresses.contains(&vip.address)).then_some(addresses)
 }
 

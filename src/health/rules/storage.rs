@@ -94,7 +94,7 @@ pub fn check_volume_sizes(report: &ClusterReport, findings: &mut Findings) {
                 format_size_setting(a.max(b))
             )
         } else {
-            "see `mfsctl docs volumes differ`: `mfsctl grow` makes them equal only while the \
+            "see `mfsctl docs rebuild standby`: `mfsctl grow` makes them equal only while the \
              masters are connected"
                 .to_owned()
         };

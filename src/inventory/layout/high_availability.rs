@@ -96,6 +96,10 @@ pub const WITNESS_RESTART_MARKER: &str = "mfs-witness:restart";
 pub const MASTER_RELOAD_MARKER: &str = "moosefs-master:reload";
 /// mfsmaster must be restarted.
 pub const MASTER_RESTART_MARKER: &str = "moosefs-master:restart";
+/// Pending while `restore-meta` rebuilds both volumes.
+pub const VOLUME_REBUILD_MARKER: &str = "volume:rebuild";
+/// Pending until such a rebuild has erased this master's old volume.
+pub const VOLUME_ERASE_MARKER: &str = "volume:erase";
 
 /// Returns the path of the DRBD resource file.
 pub fn drbd_resource_file(cluster: &Cluster) -> String {

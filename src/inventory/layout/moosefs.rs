@@ -51,6 +51,11 @@ pub const LEAVING_FILE: &str = "/var/lib/mfsctl/leaving";
 pub const RESTORE_DIR: &str = "/var/lib/mfsctl-restore";
 /// Names the restore that was begun on a node and has not finished.
 pub const RESTORE_IN_PROGRESS_FILE: &str = "/var/lib/mfsctl-restore/under-way";
+/// The records of an unfinished conversion between a single master and a master pair.
+pub const CONVERSION_DIR: &str = "/var/lib/mfsctl/conversion";
+pub const CONVERSION_PHASE_FILE: &str = "/var/lib/mfsctl/conversion/phase";
+/// The changelog lines that are on their way from the old master to the new one.
+pub const CONVERSION_CHANGES_FILE: &str = "/var/lib/mfsctl/conversion/changes";
 pub const CGI_DROP_IN: &str = "/etc/systemd/system/moosefs-cgiserv.service.d/mfsctl.conf";
 pub const CHUNKSERVER_DROP_IN: &str =
     "/etc/systemd/system/moosefs-chunkserver.service.d/mfsctl.conf";

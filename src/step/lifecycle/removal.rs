@@ -16,10 +16,11 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::lifecycle::start_stop;
+use crate::step::lifecycle::start_stop::StopOptions;
 use crate::step::moosefs::daemon;
 use crate::step::storage::filesystem;
 use crate::step::{
-    ClusterState, HostAction, StepDefinition, StepOutcome, StepView, facts_of, ha_agent,
+    ClusterState, HostAction, RunOptions, StepDefinition, StepOutcome, StepView, facts_of, ha_agent,
 };
 
 pub const STEPS: &[StepDefinition] = &[
@@ -75,6 +76,12 @@ pub const STEPS: &[StepDefinition] = &[
 pub struct ClusterRemovalOptions {
     /// Whether metadata and chunks are deleted too.
     pub delete_data: bool,
+}
+
+/// Returns the options of a run that removes only high availability, and keeps MooseFS running.
+pub fn ha_removal_options(operator: String) -> RunOptions {
+    let stop = StopOptions { reason: "mfsctl remove-ha".to_owned(), ..StopOptions::default() };
+    RunOptions { keeps_moosefs: true, stop: Some(stop), operator, ..RunOptions::default() }
 }
 
 /// Returns whether the operator asked for the data to be deleted with the cluster.
@@ -162,7 +169,9 @@ fn units_in_use<'a>(view: &StepView, units: &'a [String]) -> Vec<&'a str> {
 /// Plans `removal-units`: stops and disables the cluster's units except DRBD's, and ends daemons
 /// that run outside their unit.
 fn plan_stop_units(view: &StepView) -> StepOutcome {
-    let all = layout::managed_units(view.cluster, view.node);
+    let mut all = layout::managed_units(view.cluster, view.node);
+    all.retain(|unit| !(view.options.keeps_moosefs && unit.starts_with("moosefs-")));
+
     let mut to_stop = units_in_use(view, &all);
     // DRBD may also serve other resources, so `removal-replication` handles its units.
     to_stop.retain(|unit| !unit.starts_with("drbd"));

@@ -130,9 +130,14 @@ pub fn masters_accept_new_code(view: &StepView) -> bool {
 ///
 /// A running chunkserver keeps its current code while it is connected, or while the masters do not
 /// accept the new one. A changed code makes it reconnect, which must not happen on all chunkservers
-/// at once, so `chunkserver-auth` changes it later.
+/// at once, so `chunkserver-auth` changes it later. In a conversion, they all read it while no master
+/// serves.
 pub fn chunkserver_auth_code<'a>(view: &StepView<'a>) -> Option<&'a str> {
     let expected = view.cluster.moosefs.auth.expose();
+    if view.options.conversion.is_some() {
+        return Some(expected);
+    }
+
     let facts = view.facts;
     let is_running = facts.moosefs.is_running("mfschunkserver")
         && facts.files.content(moosefs_layout::CHUNKSERVER_CFG).is_some();

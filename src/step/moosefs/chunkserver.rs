@@ -284,7 +284,9 @@ fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
     }
 
     let port = moosefs_layout::chunkserver_port(view.node);
-    let reconnects = view.pending_markers.contains(RECONNECT_MARKER);
+    // An undone conversion leaves the new configuration, which is still unread, but no marker.
+    let reconnects =
+        view.pending_markers.contains(RECONNECT_MARKER) || view.options.conversion.is_some();
     let mut pending = view.pending_markers.clone();
     pending.extend(reconnects.then(|| RELOAD_MARKER.to_owned()));
 

@@ -13,7 +13,7 @@ use entry::mount_fstab_entry;
 pub(in crate::step) use entry::{mount_fstab_entries, options_file_actions};
 pub use mount::CHECK_MOUNT_RESPONDS;
 use mount::mount_action_if_needed;
-pub(in crate::step) use mount::{mount_action, start_mount_actions};
+pub(in crate::step) use mount::{mount_action, remount_action, start_mount_actions};
 pub(in crate::step) use state::has_no_outdated_password;
 pub use state::{is_mount_served, mounts_lost_in_upgrade, was_mounted_with_directory};
 

@@ -12,7 +12,6 @@ use crate::fact::HostFacts;
 use crate::fact::drbd::BackingContent;
 use crate::fact::ha_agent::{self, master_client_port};
 use crate::fact::moosefs::{MetadataDirListing, MetadataHeader};
-use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::storage::HOSTS;
 use crate::inventory::model::{Node, NodeRole};
@@ -22,6 +21,8 @@ use crate::step::storage::filesystem;
 use crate::step::{
     HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of, survey_failure_reason,
 };
+
+const RESTORE_ADVICE: &str = "if it belongs to this cluster: `mfsctl restore-meta`";
 
 const FIRST_METADATA_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-first-metadata.sh");
 /// The file that exists in `DATA_PATH` while the first metadata is being created. See the script.
@@ -227,7 +228,7 @@ fn find_metalogger_copy(view: &StepView) -> Option<StepRefusal> {
                 node.name,
                 moosefs_layout::metalogger_dir(node)
             ),
-            fix: restore_or_move_advice(view),
+            fix: restore_or_move_advice(),
         })
     };
     masters_and_metaloggers(view).find_map(copy)
@@ -252,10 +253,9 @@ fn find_existing_chunks(view: &StepView) -> Option<StepRefusal> {
             names.join(", ")
         ),
         fix: format!(
-            "{}, with `--backups DIR` for backups of the metadata; if you do not need its files, \
+            "{RESTORE_ADVICE}, with `--backups DIR` for backups of the metadata; if you do not need its files, \
              remove {} there, and .metaid from each data directory: then all chunks there are \
              deleted",
-            restore_advice(view),
             moosefs_layout::CHUNKSERVER_ID
         ),
     })
@@ -288,31 +288,16 @@ fn find_disks_of_earlier_system(view: &StepView) -> Option<StepRefusal> {
             places.join(", ")
         ),
         fix: format!(
-            "{}, with `--backups DIR` for backups of the metadata; if you do not need its files, \
+            "{RESTORE_ADVICE}, with `--backups DIR` for backups of the metadata; if you do not need its files, \
              erase them: {}",
-            restore_advice(view),
             erase.join(", ")
         ),
     })
 }
 
 /// Returns the advice for stray metadata: restore it, or move it away if it is not needed.
-fn restore_or_move_advice(view: &StepView) -> String {
-    format!("{}; if you do not need it, move it away", restore_advice(view))
-}
-
-/// Returns the advice on how to restore existing metadata. A restore needs the volume and the HA
-/// agent, so new masters must first be provisioned without creating metadata or waiting for a
-/// master to serve.
-fn restore_advice(view: &StepView) -> String {
-    let provision_advice =
-        match view.master_facts().any(|facts| facts.files.content(HA_SCRIPT).is_some()) {
-            true => String::new(),
-            false => "run `mfsctl provision --limit masters --skip \
-                      metadata,serving,standby,metaloggers,joined,in-sync`, then "
-                .to_owned(),
-        };
-    format!("if it belongs to this cluster: {provision_advice}`mfsctl restore-meta`")
+fn restore_or_move_advice() -> String {
+    format!("{RESTORE_ADVICE}; if you do not need it, move it away")
 }
 
 /// Returns a refusal if the master `node` has metadata in its data directory, its mount point or
@@ -352,7 +337,7 @@ fn find_metadata_on_master(view: &StepView, node: &Node, facts: &HostFacts) -> O
             if mounted { "on the volume" } else { "in the directory under the unmounted volume" };
         return Some(StepRefusal {
             found: format!("{} has {path}, {place}", node.name),
-            fix: restore_or_move_advice(view),
+            fix: restore_or_move_advice(),
         });
     }
 
@@ -476,16 +461,6 @@ mod tests {
             .files
             .insert("metadata_ml.mfs.back".into(), file_of_size(5807));
 
-        // New masters cannot run a restore, so the advice must include provisioning them first.
-        let fix = expect_first_metadata_refusal(&world).fix;
-        let command = fix.split('`').nth(1).unwrap();
-        assert!(command.starts_with("mfsctl provision --limit masters --skip metadata,"), "{fix}");
-        assert!(
-            include_str!("../../../docs/disasters.md").contains(&format!(" {command}\n")),
-            "the manual has another command: {fix}"
-        );
-
-        world.set_file("node1", HA_SCRIPT, "#!/bin/sh\n", 0o755);
         assert!(
             expect_first_metadata_refusal(&world)
                 .fix

@@ -135,10 +135,10 @@ pub fn data_path_if_mount_point<'a>(
 
 /// Refuses to configure either master if one of them keeps its metadata in a different directory
 /// than the inventory's, because mfsmaster would find no metadata at its next start. The exception
-/// is an adoption, which moves the metadata before that start.
+/// is an adoption or a conversion, which moves the metadata before that start.
 fn check_data_path_unchanged(view: &StepView) -> Result<(), StepRefusal> {
-    let adoption_moves_metadata =
-        view.options.adopting && data_path_if_mount_point(view.cluster, view.state).is_some();
+    let adoption_moves_metadata = view.options.conversion.is_some()
+        || (view.options.adopting && data_path_if_mount_point(view.cluster, view.state).is_some());
     let Some((node, configured)) =
         find_data_path_mismatch(view.cluster, view.state).filter(|_| !adoption_moves_metadata)
     else {

@@ -1,9 +1,12 @@
 //! Checks host names and maintains `/etc/hosts`. Masters get entries for every node and the virtual
 //! IP, other nodes only for the virtual IP. The entry point is [`STEPS`].
 
+mod master_names;
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use crate::fact::conversion::{find_old_master, list_mounts_to_follow};
 use crate::inventory::layout::high_availability::HA_CONF;
 use crate::inventory::layout::moosefs::{CHUNKSERVER_CFG, METALOGGER_CFG};
 use crate::inventory::layout::storage::{HOSTS, HOSTS_TEMPLATES};
@@ -173,7 +176,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let text = view.facts.files.content(HOSTS).unwrap_or_default();
     let names = required_host_entries(view);
     let mut on_other_networks = BTreeSet::new();
-    let without_loopback = comment_out_own_loopback(view, text);
+    let without_loopback = edit_foreign_lines(view, text);
     for (line, address, name) in foreign_host_entries(&without_loopback) {
         let Some((expected_address, _)) = names.iter().find(|(_, n)| n.eq_ignore_ascii_case(name))
         else {
@@ -230,7 +233,7 @@ fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     for path in HOSTS_TEMPLATES {
         let Some(template) = view.facts.files.content(path) else { continue };
         if text.contains(CLOUD_INIT_KEYWORD) || template.contains(&managed_block::begin_line("")) {
-            actions.extend(edit(path, template, &comment_out_own_loopback(view, template))?);
+            actions.extend(edit(path, template, &edit_foreign_lines(view, template))?);
         }
     }
     Ok(actions)
@@ -311,8 +314,21 @@ fn old_vip_names_in_use<'a>(
     mounts.chain(settings).chain(aliases).filter(is_old_vip_name).collect()
 }
 
+/// Returns the hosts file `text` with the few changes that mfsctl makes to the administrator's lines.
+fn edit_foreign_lines(view: &StepView, text: &str) -> String {
+    let text = comment_out_own_loopback(view, text);
+    let old_master =
+        view.options.conversion.and_then(|_| find_old_master(view.cluster, view.state));
+    let Some(old) = old_master else { return text };
+
+    let mounts = list_mounts_to_follow(view.cluster, view.state, old, view.node);
+    let hosts = mounts.iter().filter(|mount| mount.can_follow).map(|mount| mount.host);
+    let names = hosts.filter(|host| host.parse::<Ipv4Addr>().is_err()).collect();
+    master_names::point_names_to_vip(&text, &view.cluster.vip, &names)
+}
+
 /// Returns the hosts file `text` with the lines commented out that map a master's own name to a
-/// loopback address. These are the only lines of the administrator that mfsctl changes.
+/// loopback address.
 ///
 /// Debian's installer writes `127.0.1.1 NAME`, and cloud-init writes a line for 127.0.0.1 that has
 /// only the host's own names. The resolver prefers loopback addresses regardless of the order of

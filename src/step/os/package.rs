@@ -180,7 +180,11 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
 
     let mut title = format!("install {}", missing.join(", ").replace('|', " or "));
     let mut args = Vec::new();
-    if let Some((master, release)) = installed_master_release(view)
+    let old_release =
+        view.options.conversion.and_then(|options| Some(options.release?.to_string()));
+    let old_master = old_release.as_deref().map(|release| ("the old master", release));
+    if let Some((master, release)) = old_master
+        .or_else(|| installed_master_release(view))
         .filter(|_| missing.iter().any(|name| name.starts_with("moosefs-")))
     {
         title +=

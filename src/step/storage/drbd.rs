@@ -112,7 +112,7 @@ fn uses_drbd9(view: &StepView) -> bool {
 /// keeps its metadata.
 const UNEQUAL_SIZES_REMEDY: &str = "extend the smaller volume, never shrink the other: `mfsctl \
                                     grow` does it while both masters are connected; if they refuse \
-                                    to connect, `mfsctl docs volumes differ` has the steps";
+                                    to connect, `mfsctl docs rebuild standby` has the steps";
 
 /// Returns a refusal if the sizes of both masters' metadata volumes are known and differ.
 fn unequal_sizes_refusal(view: &StepView) -> Option<StepRefusal> {

@@ -5,8 +5,8 @@ mod group;
 mod partition;
 mod size;
 
-pub use self::group::extend_group_actions;
 use self::group::{add_disk_to_group_actions, check_existing_group, require_lvm_listing};
+pub use self::group::{extend_group_actions, is_disk_in_group};
 pub(in crate::step) use self::partition::PARTITION_NAME;
 pub(super) use self::size::extent_size;
 use self::size::matching_volume_size;

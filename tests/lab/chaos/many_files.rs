@@ -27,6 +27,19 @@ pub fn provision_for_file_count(world: &mut LabWorld, files: u64) {
 /// Adds files until `/many` holds `files` of them, then restarts mfsmaster so that it saves its
 /// metadata.
 pub fn grow_to_file_count(world: &LabWorld, files: u64) {
+    add_files(world, WRITER_NODE, files);
+
+    world.wait_until_healthy(600);
+    world.mfsctl(&["restart", "masters", "--yes"], 1200).assert_exit(0);
+    // Without the sync, mfsmaster's next change would wait until the saved metadata is on disk,
+    // which would delay the first measurement.
+    for master in MASTERS {
+        assert_eq!(world.try_sh(master, "sync", 600).0, 0);
+    }
+}
+
+/// Adds files until `/mnt/mfs/many` on `client` holds `files` of them.
+pub fn add_files(world: &LabWorld, client: &str, files: u64) {
     let seed = "mkdir -p 1/0/0 && (cd 1/0/0 && touch $(seq 100)) && for i in $(seq 9); do \
                 mfsmakesnapshot 1/0/0 1/0/$i; done && for i in $(seq 9); do mfsmakesnapshot 1/0 \
                 1/$i; done";
@@ -37,14 +50,6 @@ pub fn grow_to_file_count(world: &LabWorld, files: u64) {
     let line = format!(
         "mkdir -p /mnt/mfs/many && cd /mnt/mfs/many && {{ [ -d 1 ] || {{ {seed}; }}; }} && {more}"
     );
-    let (code, output) = world.try_sh(WRITER_NODE, &line, 1200);
+    let (code, output) = world.try_sh(client, &line, 1200);
     assert!(code == 0, "{output}");
-
-    world.wait_until_healthy(600);
-    world.mfsctl(&["restart", "masters", "--yes"], 1200).assert_exit(0);
-    // Without the sync, mfsmaster's next change would wait until the saved metadata is on disk,
-    // which would delay the first measurement.
-    for master in MASTERS {
-        assert_eq!(world.try_sh(master, "sync", 600).0, 0);
-    }
 }

@@ -236,6 +236,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "mount-hangs");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
+    ("a_mount_of_a_masters_own_address", |w| {
+        w.sh("cl", &format!("umount /mnt/mfs && mfsmount /mnt/mfs -H {}", active_master(w)));
+        apply_remedy(w, "mount-bypasses-vip");
+        w.sh("cl", "grep 'mfsmaster:9421 /mnt/mfs ' /proc/mounts");
+    }),
     ("standby_has_the_wrong_host_name", |w| {
         w.sh(&standby_master(w), "hostname other");
         apply_remedy(w, "hostname-differs");

@@ -4,14 +4,15 @@
 //! In the group `adopt`, mfsctl is killed twice during the adoption. In `adopt-in-mount-point` it
 //! is not killed, and the metadata is stored directly in the mount point, as on many sites.
 
-use std::path::PathBuf;
-use std::process::Child;
-use std::thread;
 use std::time::Duration;
 
 use crate::LabScenario;
-use crate::harness::{LabWorld, MfsctlRun, wait_for_exit};
+use crate::harness::{LabWorld, wait_for_exit};
 use crate::provisioning::adopt_variants::{SHELL_FUNCTIONS, VARIANTS};
+use crate::provisioning::unmanaged::{
+    PREFAULT_MEMORY, adopted_inventory_path, install_packages, on_nodes_in_parallel,
+    run_as_operator, run_runbook_part, spawn_as_operator,
+};
 
 macro_rules! runbook {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("../naive/runbook/", $name)))),*] };
@@ -36,7 +37,6 @@ const RUNBOOK_FILES: &[(&str, &str)] = runbook![
     "fstab",
     "rc.local"
 ];
-const RUNBOOK_SCRIPT: &str = include_str!("../naive/runbook.sh");
 const MASTER_PACKAGES: &str = "moosefs-master moosefs-cli moosefs-cgi moosefs-cgiserv \
                                moosefs-metalogger drbd-utils keepalived lvm2 xfsprogs fdisk";
 const NODES: [&str; 6] = ["node1", "node2", "node3", "node4", "node5", "node6"];
@@ -54,14 +54,6 @@ const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); [ 
                              $longest ] || { longest=$took; echo $longest >/root/longest; }; [ \
                              $took -le 200 ] || echo \"$(date +%T) after $took\" >>/root/stalls; \
                              sleep 0.2; done";
-
-/// Touches most of a machine's free memory. Memory that the host has yet to allocate is slow, and
-/// doubles the load time of mfsmaster's first start on that machine, which has nothing to do with
-/// the adoption.
-const PREFAULT_MEMORY: &str = "mkdir -p /run/used && mount -t tmpfs -o size=90% used /run/used && \
-                               free=$(awk '/^MemAvailable/ { print int($2 / 1280) }' \
-                               /proc/meminfo) && head -c ${free}M /dev/zero >/run/used/all && \
-                               umount /run/used && rmdir /run/used";
 
 /// The variant of the group whose cluster stores the metadata directly in the mount point.
 pub const METADATA_IN_MOUNT_POINT: &str = "metadata-in-mount-point";
@@ -304,44 +296,15 @@ fn has_metadata_in_mount_point(w: &LabWorld) -> bool {
     w.variant == METADATA_IN_MOUNT_POINT
 }
 
-/// Calls `work` for each node on its own thread and waits for all of them.
-fn on_nodes_in_parallel(nodes: &[&str], work: impl Fn(&str) + Sync) {
-    let work = &work;
-    thread::scope(|scope| {
-        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || work(node))).collect();
-        threads.into_iter().for_each(|handle| {
-            handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        });
-    });
-}
-
-/// Configures the lab's repository on a node, installs the node's packages and copies the runbook's
-/// files to it.
+/// Installs the node's packages and copies the runbook's files to it.
 fn install_packages_and_files(w: &LabWorld, node: &str) {
-    let lab = w.lab();
-    let key = std::fs::read(lab.dir().join("repository.asc")).unwrap();
-    let (code, output) = w.try_sh_with_input(
-        node,
-        "mkdir -p /etc/apt/keyrings && cat >/etc/apt/keyrings/moosefs.asc",
-        &key,
-        30,
-    );
-    assert_eq!(code, 0, "{node}: {output}");
-
-    let list = format!(
-        "deb [signed-by=/etc/apt/keyrings/moosefs.asc] http://{}:{}/debian {} main",
-        lab.spec().gateway,
-        lab::PACKAGE_SERVER_PORT,
-        lab.suite()
-    );
-    w.sh(node, &format!("echo '{list}' >/etc/apt/sources.list.d/moosefs.list"));
-
     let packages = match node {
         "node1" | "node2" => MASTER_PACKAGES,
         "node6" => "moosefs-client fuse3",
         _ => "moosefs-chunkserver",
     };
-    run_runbook_part(w, node, &format!("packages {packages}"), 900);
+    install_packages(w, node, packages);
+
     for (name, text) in RUNBOOK_FILES {
         if let Some(path) = runbook_file_path(node, name) {
             let put = format!(
@@ -398,39 +361,6 @@ fn runbook_file_path(node: &str, name: &str) -> Option<String> {
         "fstab" | "rc.local" if node == "node6" => format!("/etc/{name}"),
         _ => return None,
     })
-}
-
-/// Runs one part of the runbook script on a node and asserts that it succeeds.
-#[track_caller]
-fn run_runbook_part(w: &LabWorld, node: &str, part: &str, seconds: u64) {
-    let (code, output) =
-        w.try_sh_with_input(node, &format!("bash -s {part}"), RUNBOOK_SCRIPT.as_bytes(), seconds);
-    assert_eq!(code, 0, "{node}: {part}: {output}");
-}
-
-/// Returns the operator's home directory, which is the same for every run on a lab that is kept.
-fn operator_home(w: &LabWorld) -> PathBuf {
-    std::env::temp_dir().join(format!("mfsctl-{}-home", w.name))
-}
-
-/// Returns the path of the inventory that `mfsctl adopt` writes.
-fn adopted_inventory_path(w: &LabWorld) -> String {
-    operator_home(w).join("adopted.yaml").display().to_string()
-}
-
-/// Runs mfsctl on the adopted inventory from inside the lab's network, with a timeout in seconds.
-fn run_as_operator(w: &LabWorld, args: &[&str], seconds: u64) -> MfsctlRun {
-    wait_for_exit(spawn_as_operator(w, args), Duration::from_secs(seconds), args)
-}
-
-/// Starts mfsctl on the adopted inventory from inside the lab's network.
-fn spawn_as_operator(w: &LabWorld, args: &[&str]) -> Child {
-    w.spawn_mfsctl_in_lab_network(
-        &operator_home(w),
-        "  User root\n",
-        &adopted_inventory_path(w),
-        args,
-    )
 }
 
 /// Asserts that the writer saw no error and that every number it counted as written is in the file.

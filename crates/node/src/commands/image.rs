@@ -50,16 +50,22 @@ pub(super) fn run_image_space(settings: &HaSettings) -> Result<String, CommandRe
         .or_else(|reason| refuse_command(format!("image-space: {reason}")))
 }
 
-/// Runs `save-image`, which writes and verifies an image on a disconnected Secondary. Returns a
-/// report in the format of `save-side`.
+/// Runs `save-image`, which writes and verifies an image on a disconnected Secondary, or of a volume
+/// that DRBD has not attached. Returns a report in the format of `save-side`.
 pub(super) fn run_save_image(settings: &HaSettings) -> Result<String, CommandRefusal> {
-    save_image(settings, AllowedReplication::Disconnected)
+    let replication = match volume_view::is_detached(settings) {
+        true => AllowedReplication::Detached,
+        false => AllowedReplication::Disconnected,
+    };
+    save_image(settings, replication)
         .or_else(|reason| refuse_command(format!("save-image: {reason}")))
 }
 
 /// The state of replication in which an image may be taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AllowedReplication {
+    /// DRBD does not use the volume.
+    Detached,
     Disconnected,
     /// A connection is allowed while the peer is Secondary too and this disk is up to date, because
     /// nothing is received then.
@@ -96,8 +102,10 @@ fn write_verified_image(
     replication: AllowedReplication,
 ) -> Result<String, String> {
     require_idle(settings, replication)?;
-    let written_before = volume_view::written_counter(settings)
-        .ok_or("DRBD's count of written data cannot be read")?;
+    let written_before = volume_view::written_counter(settings);
+    if written_before.is_none() && replication != AllowedReplication::Detached {
+        return Err("DRBD's count of written data cannot be read".to_owned());
+    }
     let volume = BackingVolume::open(settings)?;
     let images = images_directory(settings);
     let draft = draft_directory(settings);
@@ -112,7 +120,7 @@ fn write_verified_image(
     let is_saved = estimate.existing_checksum.is_some();
     let checksum = estimate.existing_checksum.map_or_else(|| write_draft(settings, &volume), Ok)?;
     require_idle(settings, replication)?;
-    if volume_view::written_counter(settings) != Some(written_before) {
+    if volume_view::written_counter(settings) != written_before {
         return Err("the volume was written to while it was read".to_owned());
     }
 
@@ -133,6 +141,9 @@ fn write_verified_image(
 fn require_idle(settings: &HaSettings, replication: AllowedReplication) -> Result<(), String> {
     let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
     match &volume.role {
+        _ if replication == AllowedReplication::Detached && volume_view::is_detached(settings) => {
+            Ok(())
+        }
         _ if !volume.is_up() => Err(format!("resource {} is not up", settings.resource)),
         DrbdResourceRole::Secondary
             if replication == AllowedReplication::MayBeConnected
@@ -222,8 +233,10 @@ struct BackingVolume {
 impl BackingVolume {
     /// Opens the backing device of the DRBD resource, and reads its size and current generation.
     fn open(settings: &HaSettings) -> Result<Self, String> {
-        let generation =
-            current_generation(settings).ok_or("the generation of this side cannot be read")?;
+        // DRBD's metadata on a detached volume may be damaged.
+        let generation = current_generation(settings)
+            .or_else(|| volume_view::is_detached(settings).then(|| "unknown".to_owned()))
+            .ok_or("the generation of this side cannot be read")?;
         let path = volume_view::backing_device(settings)?;
         let opened =
             File::open(&path).and_then(|mut file| Ok((file.seek(SeekFrom::End(0))?, file)));

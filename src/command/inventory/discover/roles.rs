@@ -2,12 +2,12 @@
 //! [`assign_roles`].
 
 use super::host::{AssignedHost, DiscoveredHost, is_valid_node_name};
-use super::prompt::prompt_with_default;
 use crate::command::inventory::MASTERS_STORE_CHUNKS_NOTE;
 use crate::command::inventory::flags::{self, InventoryInitArgs, MachineArg};
 use crate::error::{Error, Result};
 use crate::inventory::suggest::format_word_list;
 use crate::report;
+use crate::workflow::prompt::prompt_with_default;
 
 /// Assigns the machines to roles, and returns the masters, the chunkservers and the clients.
 ///

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use super::DraftNode;
 use super::master::MasterConfig;
 use super::settings::{note_unknown_lines, read_daemon_settings, select_inventory_settings};
+use crate::fact::hosts::DEFAULT_MASTER_HOST;
 use crate::fact::unmanaged::UnmanagedMachine;
 use crate::fact::unmanaged::config::{self, HddEntry, setting_value};
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
@@ -18,6 +19,7 @@ use crate::inventory::rule;
 pub fn draft_chunkserver(
     machine: &UnmanagedMachine,
     vip: Ipv4Addr,
+    old_master: Option<&UnmanagedMachine>,
     master: &MasterConfig,
     node: &mut DraftNode,
     remarks: &mut AdoptionRemarks,
@@ -25,7 +27,7 @@ pub fn draft_chunkserver(
     let configured =
         read_daemon_settings(machine, "mfschunkserver", moosefs_layout::CHUNKSERVER_CFG, remarks);
     note_other_instances(machine, remarks);
-    check_master_connection(machine, &configured, vip, &master.auth_code, remarks);
+    check_master_connection(machine, &configured, vip, old_master, &master.auth_code, remarks);
 
     node.chunkserver = select_inventory_settings(
         MooseFsDaemon::Chunkserver,
@@ -62,16 +64,21 @@ fn note_other_instances(machine: &UnmanagedMachine, remarks: &mut AdoptionRemark
     }
 }
 
-/// Adds blockers unless the chunkserver connects to `vip` with the master's `auth_code`.
+/// Adds blockers unless the chunkserver connects with the master's `auth_code` to `vip`, or to the
+/// `old_master` that is being converted.
 fn check_master_connection(
     machine: &UnmanagedMachine,
     configured: &[(String, String)],
     vip: Ipv4Addr,
+    old_master: Option<&UnmanagedMachine>,
     auth_code: &str,
     remarks: &mut AdoptionRemarks,
 ) {
-    let host = setting_value(configured, "MASTER_HOST").unwrap_or(config::DEFAULT_MASTER_HOST);
-    if let Some(other) = machine.discovery.names.get(host).filter(|address| **address != vip) {
+    let host = setting_value(configured, "MASTER_HOST").unwrap_or(DEFAULT_MASTER_HOST);
+    let is_own = |address: Ipv4Addr| {
+        address == vip || old_master.is_some_and(|old| old.network.has_address(address))
+    };
+    if let Some(other) = machine.discovery.names.get(host).filter(|address| !is_own(**address)) {
         let advice = "correct MASTER_HOST or /etc/hosts, and restart the chunkserver: after a \
                       failover or switchover, its chunks would be missing";
         remarks.add_for_machine(

@@ -27,12 +27,17 @@ pub struct MasterConfig {
 pub fn draft_master_config(
     active: &UnmanagedMachine,
     vip: Ipv4Addr,
+    requires_auth_code: bool,
     remarks: &mut AdoptionRemarks,
 ) -> Result<MasterConfig, String> {
     let version = detect_version_line(active)?;
     let configured = read_daemon_settings(active, "mfsmaster", moosefs_layout::MASTER_CFG, remarks);
 
-    let auth_code = read_auth_code(active, &configured, remarks);
+    let auth_code = setting_value(&configured, "AUTH_CODE").unwrap_or_default().to_owned();
+    if requires_auth_code && auth_code.is_empty() {
+        note_missing_auth_code(active, remarks);
+    }
+
     let exports = read_exports(active, &configured, remarks);
     let topology = read_topology(active, &configured, remarks);
     let settings =
@@ -62,26 +67,18 @@ fn detect_version_line(active: &UnmanagedMachine) -> Result<VersionLine, String>
     }
 }
 
-/// Returns the AUTH_CODE, and adds a blocker if it is empty.
-fn read_auth_code(
-    active: &UnmanagedMachine,
-    configured: &[(String, String)],
-    remarks: &mut AdoptionRemarks,
-) -> String {
-    let auth = setting_value(configured, "AUTH_CODE").unwrap_or_default().to_owned();
-    if auth.is_empty() {
-        // Before 3.0.104 a reload of a chunkserver may delete chunks
-        // (`capability::RELOAD_KEEPS_CHUNKS`).
-        let advice = "set one in mfschunkserver.cfg of every chunkserver, restart them one after \
-                      the other, then set it in mfsmaster.cfg and reload mfsmaster";
-        remarks.add_for_machine(
-            RemarkSeverity::Blocker,
-            active,
-            "mfsmaster.cfg has no AUTH_CODE: anybody can join as a chunkserver",
-            advice,
-        );
-    }
-    auth
+/// Adds the blocker for a master without an AUTH_CODE.
+fn note_missing_auth_code(active: &UnmanagedMachine, remarks: &mut AdoptionRemarks) {
+    // Before 3.0.104 a reload of a chunkserver may delete chunks
+    // (`capability::RELOAD_KEEPS_CHUNKS`).
+    let advice = "set one in mfschunkserver.cfg of every chunkserver, restart them one after the \
+                  other, then set it in mfsmaster.cfg and reload mfsmaster";
+    remarks.add_for_machine(
+        RemarkSeverity::Blocker,
+        active,
+        "mfsmaster.cfg has no AUTH_CODE: anybody can join as a chunkserver",
+        advice,
+    );
 }
 
 /// Returns the exports, and adds a blocker if there are none or some cannot be reproduced.

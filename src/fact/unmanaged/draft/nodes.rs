@@ -4,11 +4,14 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::DraftNode;
 use super::chunkserver::draft_chunkserver;
 use super::master::MasterConfig;
 use super::settings::{read_daemon_settings, select_inventory_settings};
+use super::{DraftNode, NewPair};
+use crate::fact::conversion::is_same_host_name;
+use crate::fact::hosts::DEFAULT_MASTER_HOST;
 use crate::fact::network::InterfaceAddress;
+use crate::fact::unmanaged::mounts::MasterService;
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
 use crate::fact::unmanaged::roles::{self, UnmanagedMasterPair};
 use crate::fact::unmanaged::{UnmanagedMachine, mounts};
@@ -16,9 +19,17 @@ use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{DaemonSettings, NodeRole};
 
+/// The masters that the cluster has today.
+#[derive(Clone, Copy)]
+pub enum MasterSetup<'a> {
+    Pair(&'a UnmanagedMasterPair<'a>),
+    /// A single master, with the pair that is to replace it.
+    Single(&'a NewPair<'a>),
+}
+
 /// What is known about the cluster before its nodes are drafted.
 pub struct ClusterOutline<'a> {
-    pub pair: &'a UnmanagedMasterPair<'a>,
+    pub setup: MasterSetup<'a>,
     pub vip: Ipv4Addr,
     /// The prefix length of the masters' network.
     pub prefix: u8,
@@ -26,8 +37,34 @@ pub struct ClusterOutline<'a> {
 }
 
 impl ClusterOutline<'_> {
+    /// Returns the masters of the inventory, the preferred one first.
+    fn masters(&self) -> [&UnmanagedMachine; 2] {
+        match self.setup {
+            MasterSetup::Pair(pair) => [pair.active, pair.standby],
+            MasterSetup::Single(pair) => pair.masters,
+        }
+    }
+
     fn is_master(&self, machine: &UnmanagedMachine) -> bool {
-        std::ptr::eq(machine, self.pair.active) || std::ptr::eq(machine, self.pair.standby)
+        self.masters().into_iter().any(|master| std::ptr::eq(machine, master))
+    }
+
+    /// Returns the single master, if the cluster has one.
+    fn old_master(&self) -> Option<&UnmanagedMachine> {
+        match self.setup {
+            MasterSetup::Pair(_) => None,
+            MasterSetup::Single(pair) => Some(pair.old),
+        }
+    }
+
+    /// Returns the YAML entries of the machine's `storage`, which only masters have.
+    fn storage_entries(&self, machine: &UnmanagedMachine) -> Vec<String> {
+        let position = self.masters().into_iter().position(|master| std::ptr::eq(machine, master));
+        match (position, self.setup) {
+            (None, _) => Vec::new(),
+            (Some(_), MasterSetup::Pair(pair)) => roles::storage_entries(machine, &pair.volume.0),
+            (Some(position), MasterSetup::Single(pair)) => pair.storage[position].clone(),
+        }
     }
 }
 
@@ -46,7 +83,7 @@ pub fn draft_nodes(
     // The active master comes first, which makes it the preferred one.
     nodes.sort_by_key(|node| {
         (
-            node.name != cluster.pair.active.name(),
+            node.name != cluster.masters()[0].name(),
             !node.roles.contains(&NodeRole::Master),
             !node.roles.contains(&NodeRole::Chunkserver),
         )
@@ -62,7 +99,12 @@ fn draft_node(
     remarks: &mut AdoptionRemarks,
 ) -> Result<Option<DraftNode>, String> {
     let is_master = cluster.is_master(machine);
-    let roles = roles::detect_roles(machine, is_master);
+    let mut roles = roles::detect_roles(machine, is_master);
+    if cluster.old_master().is_some_and(|old| std::ptr::eq(old, machine)) {
+        // It needs a role, because the conversion works on the nodes of the inventory.
+        roles.insert(NodeRole::Metalogger);
+    }
+
     if roles.is_empty() {
         remarks.add_for_machine(
             RemarkSeverity::Change,
@@ -85,25 +127,25 @@ fn draft_node(
     }
 
     let address = choose_address(machine, &name, cluster)?;
-    if is_master {
-        note_replication_address_change(machine, address, cluster.pair, remarks);
+    if let (true, MasterSetup::Pair(pair)) = (is_master, cluster.setup) {
+        note_replication_address_change(machine, address, pair, remarks);
     }
+
+    // The virtual IP and the name `mfsmaster` will lead to whichever master is active.
+    let is_host_moving = cluster.old_master().is_some()
+        && (machine.location.ssh_address == Some(cluster.vip)
+            || is_same_host_name(machine.ssh_host(), DEFAULT_MASTER_HOST));
+    let is_needed = |key: &&String| match key.strip_prefix("host: ") {
+        Some(host) => !is_host_moving && host != address.to_string(),
+        None => true,
+    };
 
     let mut node = DraftNode {
         name,
         address,
         roles,
-        ssh: machine
-            .ssh
-            .iter()
-            .filter(|key| **key != format!("host: {address}"))
-            .cloned()
-            .collect(),
-        storage: if is_master {
-            roles::storage_entries(machine, &cluster.pair.volume.0)
-        } else {
-            Vec::new()
-        },
+        ssh: machine.ssh.iter().filter(is_needed).cloned().collect(),
+        storage: cluster.storage_entries(machine),
         disks: Vec::new(),
         mounts: Vec::new(),
         chunkserver: DaemonSettings::new(),
@@ -178,7 +220,8 @@ fn add_role_configuration(
     node: &mut DraftNode,
     remarks: &mut AdoptionRemarks,
 ) {
-    let ClusterOutline { pair, vip, master, .. } = *cluster;
+    let ClusterOutline { vip, master, .. } = *cluster;
+    let old_master = cluster.old_master();
     if node.roles.contains(&NodeRole::Metalogger) {
         let configured =
             read_daemon_settings(machine, "mfsmetalogger", moosefs_layout::METALOGGER_CFG, remarks);
@@ -192,16 +235,13 @@ fn add_role_configuration(
     }
 
     if node.roles.contains(&NodeRole::Chunkserver) {
-        draft_chunkserver(machine, vip, master, node, remarks);
+        draft_chunkserver(machine, vip, old_master, master, node, remarks);
     }
 
     if node.roles.contains(&NodeRole::Client) {
-        node.mounts = mounts::draft_mounts(
-            machine,
-            vip,
-            [pair.active, pair.standby],
-            (node.address, master.exports.as_slice()),
-            remarks,
-        );
+        let masters = old_master.map_or(cluster.masters(), |old| [old, old]);
+        let service = MasterService { vip, masters, old_master };
+        let exports = master.exports.as_slice();
+        node.mounts = mounts::draft_mounts(machine, &service, (node.address, exports), remarks);
     }
 }

@@ -9,8 +9,8 @@ use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::{
-    self, PENDING_DIR, SIGNATURE, alerts, high_availability as ha_layout, maintenance, scheduler,
-    storage,
+    self, INVENTORY_COPY, PENDING_DIR, SIGNATURE, alerts, high_availability as ha_layout,
+    maintenance, scheduler, storage,
 };
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
@@ -19,7 +19,8 @@ use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepView};
 
 /// What mfsctl stores on nodes in addition to the managed files that steps write.
-const STATE_PATHS: [&str; 13] = [
+const STATE_PATHS: [&str; 14] = [
+    INVENTORY_COPY,
     storage::FORMATTING_DIR,
     maintenance::DIR,
     "/var/log/mfsctl",
@@ -59,6 +60,11 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
         .into_iter()
         .filter(|path| !SHARED_FILES.contains(&path.as_str()))
         .collect();
+    let keeps_moosefs = view.options.keeps_moosefs;
+    if keeps_moosefs {
+        let own_files = files_beyond_moosefs(view);
+        all.retain(|path| own_files.contains(path));
+    }
     if !should_delete_data(view) && chunk_mounts::has_unmanaged_mount(view) {
         all.retain(|path| path != moosefs_layout::CHUNK_MOUNTS);
     }
@@ -91,8 +97,10 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
 
     // DRBD's own record of its backing device.
     let backing = format!("/var/lib/drbd/drbd-minor-{}.lkbd", cluster.drbd.minor());
+    let state =
+        STATE_PATHS.into_iter().filter(|path| !(keeps_moosefs && path.starts_with("/etc/mfs/")));
     arguments.extend(
-        named.iter().map(|p| p.as_str()).chain(STATE_PATHS).chain([backing.as_str()]).chain(data),
+        named.iter().map(|p| p.as_str()).chain(state).chain([backing.as_str()]).chain(data),
     );
     arguments.push("--");
 
@@ -103,19 +111,43 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
         .filter(|dir| is_created_by_mfsctl(dir))
         .collect();
     arguments.extend(parents);
-    arguments
-        .extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
-    arguments.extend(view.node.mounts.iter().map(|m| m.path.as_str()));
+    if !keeps_moosefs {
+        arguments
+            .extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
+        arguments.extend(view.node.mounts.iter().map(|m| m.path.as_str()));
+    }
     arguments.extend(view.node.storage.as_ref().map(|_| cluster.mount_point.as_str()));
 
     let count = signed.len() + named.len();
-    let mut actions: Vec<HostAction> = rpm_key_removal_actions(facts);
-    let title = format!("remove {count} files that mfsctl created, and its state files");
+    let mut actions: Vec<HostAction> =
+        if keeps_moosefs { Vec::new() } else { rpm_key_removal_actions(facts) };
+    let title = match count {
+        0 => "remove the state files of mfsctl".to_owned(),
+        _ => format!("remove {count} files that mfsctl created, and its state files"),
+    };
     actions.push(
         HostAction::run(title, script_command(REMOVE_FILES_SCRIPT, &arguments))
             .with_timeout(Duration::from_secs(300)),
     );
     StepOutcome::Actions(actions)
+}
+
+/// Returns the node's managed files that MooseFS itself does not need: those of failover, alerts,
+/// scheduled jobs and maintenance.
+fn files_beyond_moosefs(view: &StepView) -> Vec<String> {
+    let others = [
+        maintenance::SCRIPT,
+        maintenance::SERVICE_UNIT_FILE,
+        maintenance::TIMER_UNIT_FILE,
+        storage::NEEDRESTART_CONF,
+        storage::UNATTENDED_UPGRADES_CONF,
+        ha_layout::SELINUX_MODULE,
+    ];
+
+    let mut files = ha_layout::high_availability_files(view.cluster, view.node);
+    files
+        .extend(others.into_iter().chain(alerts::FILES).chain(scheduler::FILES).map(str::to_owned));
+    files
 }
 
 /// Returns whether mfsctl creates the directory `dir` for its own files.

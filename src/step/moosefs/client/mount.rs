@@ -54,6 +54,11 @@ pub(in crate::step) fn start_mount_actions(view: &StepView) -> Vec<HostAction> {
     view.node.mounts.iter().filter(|m| m.present).filter_map(action_for).collect()
 }
 
+/// Returns the action that remounts the node's mount at `path`, unless it comes from the virtual IP.
+pub(in crate::step) fn remount_action(view: &StepView, path: &str) -> Option<HostAction> {
+    mount_action_if_needed(view, view.node.mounts.iter().find(|mount| mount.path == path)?, &[])
+}
+
 /// Adds a guard that skips `action` if the mount responds by then. No mount responds while no
 /// master serves, and an earlier step may start one.
 fn only_if_unresponsive(action: HostAction, mount: &ClientMount) -> HostAction {
@@ -92,7 +97,7 @@ pub(super) fn mount_action_if_needed(
     let title = match mounted {
         None if view.facts.mounts.has_automount_at(&mount.path) && !has_new_options => return None,
         None => format!("mount {}", mount.path),
-        Some(mounted) if !has_expected_source(view.cluster, mount, mounted) => {
+        Some(mounted) if !has_expected_source(view.cluster, view.facts, mount, mounted) => {
             format!("mount {} again: it is mounted from {}", mount.path, mounted.source)
         }
         Some(_) if has_new_options => format!("mount {} again, with its new options", mount.path),
@@ -133,7 +138,8 @@ pub(super) fn mount_action_if_needed(
     // master.
     if view.facts.packages.mount_options_override_config()
         || mount.password.is_some()
-        || mounted.is_none_or(|mounted| has_expected_source(view.cluster, mount, mounted))
+        || mounted
+            .is_none_or(|mounted| has_expected_source(view.cluster, view.facts, mount, mounted))
     {
         return Some(action);
     }

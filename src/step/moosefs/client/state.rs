@@ -4,10 +4,13 @@
 use super::entry::render_options_file;
 use super::{remount_marker, upgrade_marker};
 use crate::fact::HostFacts;
+use crate::fact::hosts::resolve_in_hosts_file;
 use crate::fact::mount::MountEntry;
 use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::layout::storage::HOSTS;
 use crate::inventory::model::{ClientMount, Cluster, Node};
 use crate::step::config::fstab;
+use crate::step::config::managed_block;
 use crate::step::{ClusterState, facts_of};
 
 /// Returns the mount points that an upgrade unmounted and that have not worked since. Mounts that
@@ -24,15 +27,25 @@ pub fn mounts_lost_in_upgrade<'a>(node: &'a Node, facts: &HostFacts) -> Vec<&'a 
 }
 
 /// Returns whether `mounted` comes from the master, port and directory that `mount` specifies. The
-/// virtual IP counts as the same master as its name, so such a mount is left alone.
+/// virtual IP and its other names in `/etc/hosts` count as the same master, so such a mount is left
+/// alone.
 pub(super) fn has_expected_source(
     cluster: &Cluster,
+    facts: &HostFacts,
     mount: &ClientMount,
     mounted: &MountEntry,
 ) -> bool {
-    let masters = [cluster.vip.name.clone(), cluster.vip.address.to_string()]
-        .map(|master| format!("{master}:{}", mount.port));
-    mounted.moosefs_master().is_some_and(|from| masters.iter().any(|master| from == *master))
+    let vip = &cluster.vip;
+    let own_lines = managed_block::foreign_lines(facts.files.content(HOSTS).unwrap_or_default());
+    let own_lines = Vec::from_iter(own_lines.map(|(_, line)| line)).join("\n");
+    let is_vip = |host: &str| {
+        host == vip.name
+            || host.parse() == Ok(vip.address)
+            || resolve_in_hosts_file(&own_lines, host) == [vip.address]
+    };
+
+    let master = mounted.moosefs_master().and_then(|master| master.rsplit_once(':'));
+    master.is_some_and(|(host, port)| is_vip(host) && port.parse() == Ok(mount.port))
         && mounted.moosefs_subdirectory().is_none_or(|folder| folder == mount.folder)
 }
 
@@ -48,7 +61,7 @@ pub fn is_mount_served(cluster: &Cluster, mount: &ClientMount, facts: &HostFacts
         && masters.all(|master| *master == cluster.vip.address)
         && facts
             .client_mount(&mount.path)
-            .is_some_and(|mounted| has_expected_source(cluster, mount, mounted))
+            .is_some_and(|mounted| has_expected_source(cluster, facts, mount, mounted))
 }
 
 /// Returns whether the current mount at `path` was mounted from the MooseFS directory `directory`,

@@ -19,8 +19,8 @@ use crate::step::{ActionImpact, HostAction, StepOutcome, StepRefusal, StepView, 
 /// be copied to a new disk, and then served.
 pub const MISSING_DISK_REMEDY: &str = "reattach the missing disk, then reboot its machine: that \
                                        disk has the newest metadata; if it is lost, `mfsctl \
-                                       restore-meta --list` shows the available copies: restore \
-                                       one before you use a new disk";
+                                       restore-meta --list` shows the available copies, and \
+                                       `mfsctl restore-meta` restores the best one on a new disk";
 
 /// Timeout for the two peers to connect. It allows for both bringing up LVM and DRBD on slow
 /// machines.

@@ -88,7 +88,7 @@ pub(super) fn storage_on_disk(storage: &MasterStorage, disk: &str) -> MasterStor
 
 /// Returns whether the probed disk, or one of its partitions, is a physical volume of the group
 /// `vg`.
-pub(super) fn is_disk_in_group(view: &StepView, vg: &str, probe: &DeviceScan) -> bool {
+pub fn is_disk_in_group(view: &StepView, vg: &str, probe: &DeviceScan) -> bool {
     let mut device_paths =
         std::iter::once(&probe.path).chain(probe.partitions.iter().map(|p| &p.path));
     device_paths.any(|path| view.facts.blocks.physical_volume(path).is_some_and(|pv| pv.vg == vg))

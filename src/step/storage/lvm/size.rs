@@ -198,7 +198,7 @@ fn size_mismatch_refusal(
         fix: if own_volume.exists && peer_volume.exists {
             format!(
                 "`mfsctl grow --size {}` makes both the same size; if the masters refuse to \
-                 connect, `mfsctl docs volumes differ` has the steps",
+                 connect, `mfsctl docs rebuild standby` has the steps",
                 format_size_setting(own_volume.bytes.max(peer_volume.bytes))
             )
         } else if peer_volume.exists && peer_volume.bytes > own_volume.bytes {

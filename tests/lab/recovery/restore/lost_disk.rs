@@ -92,7 +92,7 @@ pub const SCENARIOS: &[LabScenario] = &[
 /// Shuts the standby down and writes files that only the active master and the metaloggers know of.
 /// Returns the active master and the standby.
 #[track_caller]
-fn write_while_standby_is_down(w: &LabWorld, name: &str) -> (String, &'static str) {
+pub fn write_while_standby_is_down(w: &LabWorld, name: &str) -> (String, &'static str) {
     let active = active_master(w);
     let standby = peer_of(&active);
     shut_down_standby(w, standby);
@@ -113,7 +113,7 @@ fn shut_down_standby(w: &LabWorld, standby: &str) {
 }
 
 /// Powers a master off, replaces its data disk with an empty one, and boots it again.
-fn replace_disk(w: &LabWorld, node: &str) {
+pub fn replace_disk(w: &LabWorld, node: &str) {
     w.sh(node, "sync");
     w.lab().cut_power(node).unwrap();
     fs::remove_file(w.lab().dir().join("nodes").join(node).join("disk1.img")).unwrap();

@@ -36,9 +36,7 @@ pub fn transfer_source(
     target: &str,
 ) -> Result<String, String> {
     let Some(node) = &source.node else {
-        let saved =
-            read_local_copy(operation, Path::new(&source.path)).map_err(|e| e.message())??;
-        return upload_copy(operation, Path::new(&source.path), &saved, run_id, target);
+        return upload_local_backup(operation, Path::new(&source.path), run_id, target);
     };
 
     let saved = save_source_on_node(operation, source, node, run_id)?;
@@ -62,6 +60,17 @@ pub fn transfer_source(
         saved_copy::download_saved_copy(transport, &saved, &local_dir, &mut |_| check_interrupt())
     })?;
     upload_copy(operation, &local_dir, &saved, run_id, target)
+}
+
+/// Works like [`transfer_source`], for the backup in the local directory `dir`.
+pub fn upload_local_backup(
+    operation: &mut Operation,
+    dir: &Path,
+    run_id: &str,
+    target: &str,
+) -> Result<String, String> {
+    let saved = read_local_copy(operation, dir).map_err(|e| e.message())??;
+    upload_copy(operation, dir, &saved, run_id, target)
 }
 
 /// Makes a verified copy of `source` in the restore's working directory on the source's own node.

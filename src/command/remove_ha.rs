@@ -1,0 +1,173 @@
+//! `mfsctl remove-ha`: turns the master pair into one ordinary mfsmaster. The entry point is
+//! [`run_remove_ha`].
+
+use moosefs::metadata::estimate_restart_seconds;
+
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
+use crate::engine::run;
+use crate::error::{Error, Result, quote_if_needed};
+use crate::fact::cluster::is_chosen_by_conversion;
+use crate::fact::conversion::conversion_phase;
+use crate::inventory::layout::high_availability::HA_CONF;
+use crate::inventory::layout::moosefs::DATA_DIR;
+use crate::inventory::model::{Cluster, Node, relative_path};
+use crate::inventory::rule;
+use crate::playbook::plan::PlanScope;
+use crate::step::lifecycle::removal::ha_removal_options;
+use crate::step::{self, ClusterState, RunOptions, facts_of};
+use crate::workflow::change;
+use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot};
+use crate::workflow::operation::operator_identity;
+use crate::workflow::outcome::finish_convergence;
+
+/// Turn the master pair into a single ordinary mfsmaster
+///
+/// The active master copies the current metadata from the volume to a local
+/// directory, and restarts there under the packages' own systemd unit. It keeps the
+/// virtual IP as a fixed address, so clients wait once and stay mounted.
+///
+/// The HA agent, keepalived, DRBD, the witnesses, alerts and scheduled jobs are then
+/// removed. MooseFS's configuration, its other daemons, the mounts and the logical
+/// volumes stay. You can interrupt the command at any time and run it again.
+///
+/// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
+/// refused and nothing changed, 4 not finished (run it again), 5 another operator
+/// is at work, 130 interrupted.
+///
+/// Examples:
+///   mfsctl remove-ha --dry-run
+///   mfsctl remove-ha
+///   mfsctl remove-ha --data-dir /srv/mfs-metadata
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub struct RemoveHaArgs {
+    /// Directory for the metadata on the active master
+    #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
+    pub data_dir: String,
+    /// Print the plan and stop
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask before acting
+    #[arg(short, long)]
+    pub yes: bool,
+}
+
+/// Runs `mfsctl remove-ha`.
+pub fn run_remove_ha(context: &CommandContext, args: &RemoveHaArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let directory = parse_data_directory(&cluster, &args.data_dir)?;
+    let (mut operation, ClusterSnapshot { report, state }) =
+        start_operation_with_snapshot(context, &cluster, "remove-ha", args.dry_run)?;
+
+    let master = step::active_master(&cluster, &state);
+    let inodes = report.master_report().map(|master| master.info.inodes);
+    ensure_master_has_current_metadata(&cluster, &state, master, inodes.is_some())?;
+
+    let options = RunOptions {
+        single_master_directory: Some(directory.to_owned()),
+        ..ha_removal_options(operator_identity())
+    };
+    let job = PlaybookJob::new("remove-ha", &cluster, PlanScope::default(), options, state)?;
+    if args.dry_run {
+        return change::report_dry_run(&operation, &job.plan, false);
+    }
+    change::ensure_no_refused_or_unknown_hosts(&operation, &[&job.plan])?;
+
+    let restarts = job.plan.hosts.iter().any(|host| host.has_work_in_step("single-master"));
+    let prompt = if restarts {
+        let seconds = estimate_restart_seconds(inodes.unwrap_or_default().into());
+        format!(
+            "{} becomes the only master, without failover: clients wait about {seconds} s",
+            master.name
+        )
+    } else {
+        change::format_plan_size(&job.plan)
+    };
+    let results = change::confirm_and_apply(&mut operation, job, false, args.yes, &prompt)?;
+
+    if restarts && run::all_succeeded(&results) {
+        operation.monitor.print_note(&format!(
+            "{} serves alone at {}; the unit moosefs-address assigns that address at boot",
+            master.name, cluster.vip.address
+        ));
+    }
+    finish_convergence(&mut operation, &results, "running without high availability")
+}
+
+/// Validates `--data-dir`, and returns it without a trailing slash.
+fn parse_data_directory<'a>(cluster: &Cluster, text: &'a str) -> Result<&'a str> {
+    let directory = text.trim_end_matches('/');
+    let invalid =
+        |rule: &str| Error::input(format!("--data-dir {}: {rule}", quote_if_needed(text)));
+
+    rule::validate_mount_path(directory).map_err(invalid)?;
+    if relative_path(directory, &cluster.mount_point).is_some() {
+        return Err(invalid(
+            "this is on the replicated volume, which will not be mounted any more",
+        ));
+    }
+    Ok(directory)
+}
+
+/// Refuses unless `master` serves, an earlier run has chosen it, or no HA agent is left to remove.
+fn ensure_master_has_current_metadata(
+    cluster: &Cluster,
+    state: &ClusterState,
+    master: &Node,
+    does_master_answer: bool,
+) -> Result<()> {
+    let phase = conversion_phase(state, master);
+    if phase.is_some_and(|phase| !phase.is_way_back()) {
+        return Err(Error::refused("the conversion to a master pair is not finished")
+            .hint("run `mfsctl adopt` first"));
+    }
+    if facts_of(state, &master.name).is_some_and(is_chosen_by_conversion) {
+        return Ok(());
+    }
+
+    let has_agent = |node: &&Node| {
+        facts_of(state, &node.name).is_some_and(|facts| facts.files.content(HA_CONF).is_some())
+    };
+    let serves = does_master_answer && step::is_primary(cluster, state, &master.name);
+    if serves || !cluster.masters().iter().any(has_agent) {
+        return Ok(());
+    }
+    Err(Error::refused("no master serves, so it is not known which has the current metadata")
+        .hint("`mfsctl status` says how to bring a master back; then run this again"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fact::conversion::ConversionPhase;
+    use crate::step::testing::{StepFixture, reference_cluster};
+
+    #[test]
+    fn the_metadata_cannot_stay_on_the_volume() {
+        let cluster = reference_cluster();
+        assert_eq!(parse_data_directory(&cluster, "/srv/mfs/").unwrap(), "/srv/mfs");
+
+        for wrong in ["/data/drbd/single", "srv/mfs", "/srv/a|b"] {
+            assert!(parse_data_directory(&cluster, wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_pair_without_a_serving_master_is_refused_unless_a_run_has_begun() {
+        let mut world = StepFixture::new();
+        world.set_file("node1", HA_CONF, "NODE=node1", 0o600);
+        let check = |world: &StepFixture| {
+            let master = step::active_master(&world.cluster, &world.state);
+            ensure_master_has_current_metadata(&world.cluster, &world.state, master, false)
+                .map(|()| master.name.clone())
+        };
+        assert!(check(&world).is_err());
+
+        world.facts_mut("node2").conversion = Some(ConversionPhase::Leaving);
+        assert!(check(&world).is_err(), "the master has been started again since");
+
+        world.facts_mut("node2").conversion = Some(ConversionPhase::Left);
+        assert_eq!(check(&world).unwrap(), "node2");
+    }
+}

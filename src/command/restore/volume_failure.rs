@@ -1,0 +1,33 @@
+//! Recognises the failures of a restore that new volumes would overcome. The entry point is
+//! [`offer_rebuild_after_failure`].
+
+use std::io::IsTerminal;
+
+use super::RestoreMetaArgs;
+use crate::engine::run::{self, HostResults, StopKind};
+use crate::workflow::operation::Operation;
+
+/// Returns what is wrong with the volume, if that has caused the failure in `results`.
+pub fn explain_volume_failure(results: &HostResults) -> Option<&'static str> {
+    let stops = results.values().filter_map(|result| result.stopped.as_ref());
+    stops.filter(|stop| stop.kind == StopKind::Failed).find_map(|stop| match stop.stage.as_str() {
+        "repair" => Some("xfs_repair cannot repair the file system"),
+        "install" if stop.reason.contains("MiB are needed") => Some("the volume is too full"),
+        _ => None,
+    })
+}
+
+/// Prints the failure and returns the reason for a rebuild, if the volume is the cause and the
+/// operator can confirm its erasure.
+pub fn offer_rebuild_after_failure(
+    operation: &Operation,
+    args: &RestoreMetaArgs,
+    results: &HostResults,
+) -> Option<&'static str> {
+    let can_confirm = args.erase.is_some() || std::io::stdin().is_terminal();
+    let reason = explain_volume_failure(results).filter(|_| can_confirm)?;
+
+    let failure = run::format_stop_reasons(results).join("\n");
+    operation.monitor.print_note(&operation.masker.mask(&failure));
+    Some(reason)
+}

@@ -1,0 +1,37 @@
+//! Keeps a copy of the inventory, without its secrets, on the masters and on the nodes with
+//! scheduled backups. The entry point is [`store_inventory_copy`].
+
+use remote::CommandRequest;
+
+use super::operation::Operation;
+use crate::inventory::layout::INVENTORY_COPY;
+use crate::inventory::model::NodeRole;
+
+/// Replaces the file `$1` with standard input, unless it has that content.
+const STORE_SCRIPT: &str = r#"umask 077
+mkdir -p -m 755 "${1%/*}" && cat >"$1.new" || exit
+if cmp -s "$1.new" "$1"; then rm "$1.new"; else sync "$1.new" && mv "$1.new" "$1"; fi"#;
+
+/// Stores the copy on those of its nodes that this run is connected to. A failure is only a
+/// warning, because the cluster does not need the copy.
+pub fn store_inventory_copy(operation: &mut Operation) {
+    let cluster = operation.cluster;
+    let Some(text) = cluster.source.render_without_secrets() else { return };
+    let mut request = CommandRequest::new(["sh", "-c", STORE_SCRIPT, "mfsctl", INVENTORY_COPY]);
+    request.stdin = text.into_bytes();
+
+    let mut nodes = cluster.names_with_role(NodeRole::Master);
+    let backups = cluster.jobs.iter().filter_map(|jobs| jobs.backup.as_ref());
+    nodes.extend(backups.flat_map(|backup| backup.nodes.iter().cloned()));
+
+    for node in nodes {
+        let reason = match operation.fleet.run_if_connected(&node, &request) {
+            Some(Ok(output)) if !output.success() => output.stderr_text().trim().to_owned(),
+            Some(Err(error)) => error.to_string(),
+            Some(Ok(_)) | None => continue,
+        };
+        let warning =
+            format!("warning: {node}: the copy of the inventory is not updated: {reason}");
+        operation.monitor.print_note(&warning);
+    }
+}

@@ -1,0 +1,85 @@
+//! Helpers for tests that build a cluster without mfsctl, and then run mfsctl as its operator.
+
+use std::path::PathBuf;
+use std::process::Child;
+use std::thread;
+use std::time::Duration;
+
+use crate::harness::{LabWorld, MfsctlRun, wait_for_exit};
+
+const RUNBOOK_SCRIPT: &str = include_str!("../naive/runbook.sh");
+
+/// Touches most of a machine's free memory. Memory that the host has yet to allocate is slow, and
+/// doubles the load time of mfsmaster's first start on that machine, which has nothing to do with
+/// the adoption.
+pub const PREFAULT_MEMORY: &str = "mkdir -p /run/used && mount -t tmpfs -o size=90% used /run/used && \
+                               free=$(awk '/^MemAvailable/ { print int($2 / 1280) }' \
+                               /proc/meminfo) && head -c ${free}M /dev/zero >/run/used/all && \
+                               umount /run/used && rmdir /run/used";
+
+/// Calls `work` for each node on its own thread and waits for all of them.
+pub fn on_nodes_in_parallel(nodes: &[&str], work: impl Fn(&str) + Sync) {
+    let work = &work;
+    thread::scope(|scope| {
+        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || work(node))).collect();
+        threads.into_iter().for_each(|handle| {
+            handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+    });
+}
+
+/// Configures the lab's repository on a node, and installs `packages` from it.
+pub fn install_packages(w: &LabWorld, node: &str, packages: &str) {
+    let lab = w.lab();
+    let key = std::fs::read(lab.dir().join("repository.asc")).unwrap();
+    let (code, output) = w.try_sh_with_input(
+        node,
+        "mkdir -p /etc/apt/keyrings && cat >/etc/apt/keyrings/moosefs.asc",
+        &key,
+        30,
+    );
+    assert_eq!(code, 0, "{node}: {output}");
+
+    let list = format!(
+        "deb [signed-by=/etc/apt/keyrings/moosefs.asc] http://{}:{}/debian {} main",
+        lab.spec().gateway,
+        lab::PACKAGE_SERVER_PORT,
+        lab.suite()
+    );
+    w.sh(node, &format!("echo '{list}' >/etc/apt/sources.list.d/moosefs.list"));
+
+    run_runbook_part(w, node, &format!("packages {packages}"), 900);
+}
+
+/// Runs one part of the runbook script on a node and asserts that it succeeds.
+#[track_caller]
+pub fn run_runbook_part(w: &LabWorld, node: &str, part: &str, seconds: u64) {
+    let (code, output) =
+        w.try_sh_with_input(node, &format!("bash -s {part}"), RUNBOOK_SCRIPT.as_bytes(), seconds);
+    assert_eq!(code, 0, "{node}: {part}: {output}");
+}
+
+/// Returns the operator's home directory, which is the same for every run on a lab that is kept.
+pub fn operator_home(w: &LabWorld) -> PathBuf {
+    std::env::temp_dir().join(format!("mfsctl-{}-home", w.name))
+}
+
+/// Returns the path of the inventory that `mfsctl adopt` writes.
+pub fn adopted_inventory_path(w: &LabWorld) -> String {
+    operator_home(w).join("adopted.yaml").display().to_string()
+}
+
+/// Runs mfsctl on the adopted inventory from inside the lab's network, with a timeout in seconds.
+pub fn run_as_operator(w: &LabWorld, args: &[&str], seconds: u64) -> MfsctlRun {
+    wait_for_exit(spawn_as_operator(w, args), Duration::from_secs(seconds), args)
+}
+
+/// Starts mfsctl on the adopted inventory from inside the lab's network.
+pub fn spawn_as_operator(w: &LabWorld, args: &[&str]) -> Child {
+    w.spawn_mfsctl_in_lab_network(
+        &operator_home(w),
+        "  User root\n",
+        &adopted_inventory_path(w),
+        args,
+    )
+}
