@@ -224,7 +224,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
             w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
         }
 
-        // This follows docs/disasters.md.
+        // The manual procedure, which keeps the volume.
         w.mfsctl(&["exec", "masters", "--", "mfs-ha", "hold", "3600", "restore-meta"], 120)
             .assert_exit(0);
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");

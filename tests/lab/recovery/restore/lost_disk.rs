@@ -35,7 +35,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_output(&advice);
         w.sh(&lost, "! test -e /etc/drbd.d/mfs.res && ! test -e /dev/vgdrbr/mfs");
 
-        // Follow docs/disasters.md: the new machine stays off in the meantime.
+        // The manual procedure: the new machine stays off in the meantime.
         w.lab().cut_power(&lost).unwrap();
         // The restore uses this metalogger's changes, and also its metadata if that is as recent as
         // the standby's.
@@ -145,7 +145,7 @@ pub fn replace_machine(w: &LabWorld, node: &str) {
 }
 
 /// Asserts that the standby's stale data is neither served nor copied to the new disk. Then forces
-/// the standby to Primary as `docs/disasters.md` describes, so that a restore can replace the data.
+/// the standby to Primary by hand, so that a restore can replace the data.
 #[track_caller]
 fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
     w.wait_until(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
@@ -157,7 +157,7 @@ fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
         .assert_exit(3)
         .assert_output(&["served alone until it lost its disk"])
         .assert_output(LOST_DISK_ADVICE);
-    w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&["`mfsctl docs lost disk`"]);
+    w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&["is outdated", "add --erase"]);
     for node in ["m1", "m2"] {
         w.sh(node, "mfs-ha hold 3600 restore-meta");
     }

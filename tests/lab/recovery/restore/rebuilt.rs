@@ -1,4 +1,4 @@
-//! Tests the procedure of `docs/disasters.md` for the loss of both master machines, in a cluster
+//! Tests the manual procedure for the loss of both master machines, in a cluster
 //! whose witnesses remember the old ones.
 
 use std::thread;
