@@ -141,3 +141,8 @@ stages:
     on: standby
     after: [standby]
     steps: [standby-ready]
+  - id: rebuilt
+    title: An interrupted rebuild of the volumes is finished
+    on: masters
+    after: [in-sync]
+    steps: [rebuild-finish]

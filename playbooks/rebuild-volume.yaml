@@ -24,7 +24,3 @@ stages:
     title: The HA agent runs, with automatic failover paused
     on: masters
     steps: [rebuild-start]
-  - id: finished
-    title: The rebuild is finished
-    on: masters
-    steps: [rebuild-finish]

@@ -54,7 +54,10 @@ install_metadata() {
 	[ "$(recall next)" = "$1" ] || fail "the old master has saved version $1, but its changelogs reach $(recall next)"
 
 	remember phase new-installed
-	{ mkdir -p "${data%/*}" && mv -T "$staging" "$data" && sync -f "$data"; } || fail "$staging cannot be moved to $data"
+	{ mkdir -p "${data%/*}" && mv -T "$staging" "$data"; } || fail "$staging cannot be moved to $data"
+
+	# XFS writes its log in order, so this makes the rename durable too.
+	{ touch "$data/changelog.0.mfs" && flush "$data/changelog.0.mfs"; } || exit
 }
 
 # Succeeds if mfsmaster has changed the installed metadata. It logs each change before it

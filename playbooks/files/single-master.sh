@@ -1,6 +1,6 @@
 # Functions for moving the service between a single mfsmaster and a master pair. Requires examine.sh,
 # replace.sh and master-pids.sh.
-# shellcheck disable=SC2317 # not every script uses every function
+# shellcheck disable=SC2034,SC2154,SC2317 # shares variables and functions with other scripts
 set -u
 PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
 export PATH LC_ALL

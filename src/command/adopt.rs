@@ -21,8 +21,8 @@ use crate::step::{RunOptions, StepRefusal};
 /// addresses, volumes, settings, exports, mounts and secrets to a new inventory. It
 /// also lists the current risks. Nothing on the machines is changed.
 ///
-/// A cluster with a single master needs a second master, a place for the metadata on
-/// both, and a virtual IP. On a terminal, mfsctl asks for what the flags leave open.
+/// A cluster with a single master needs a second master, a place for the metadata
+/// on both, and a virtual IP. On a terminal, mfsctl asks for missing flags.
 ///
 /// Without host names, mfsctl adopts the cluster in the inventory. It prepares both
 /// masters while the current one keeps serving; everything can be undone until the
@@ -36,7 +36,7 @@ use crate::step::{RunOptions, StepRefusal};
 ///
 /// Examples:
 ///   mfsctl adopt node1 node2 node3 node4 node5 node6 --output inventory.yaml
-///   mfsctl adopt old new cs1 cs2 --masters new --vip 10.0.0.50 --output inventory.yaml
+///   mfsctl adopt old new cs1 cs2 --masters new --vip 10.0.0.50 -o inventory.yaml
 ///   mfsctl -i inventory.yaml adopt --dry-run --diff
 ///   mfsctl -i inventory.yaml adopt
 ///   mfsctl -i inventory.yaml adopt --undo

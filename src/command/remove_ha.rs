@@ -27,9 +27,9 @@ use crate::workflow::outcome::finish_convergence;
 /// directory, and restarts there under the packages' own systemd unit. It keeps the
 /// virtual IP as a fixed address, so clients wait once and stay mounted.
 ///
-/// The HA agent, keepalived, DRBD, the witnesses, alerts and scheduled jobs are then
-/// removed. MooseFS's configuration, its other daemons, the mounts and the logical
-/// volumes stay. You can interrupt the command at any time and run it again.
+/// The HA agent, keepalived, DRBD, the witnesses, alerts and scheduled jobs are
+/// then removed. MooseFS's configuration, its other daemons, the mounts and the
+/// logical volumes stay. You can interrupt the command and run it again.
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
 /// refused and nothing changed, 4 not finished (run it again), 5 another operator

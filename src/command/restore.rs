@@ -103,7 +103,7 @@ pub struct RestoreMetaArgs {
     /// Confirm that volumes of this cluster are ERASED, if they must be rebuilt
     #[arg(long, value_name = "CLUSTER", conflicts_with_all = ["list", "rehearse"])]
     pub erase: Option<String>,
-    /// Erase a volume whose files cannot be read without saving a block image
+    /// Do not save a block image: erase the volume even if its files cannot be saved
     #[arg(long, conflicts_with_all = ["list", "rehearse"])]
     pub no_image: bool,
     /// Print what would be done and stop

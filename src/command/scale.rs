@@ -103,7 +103,7 @@ enum NodeCommand {
     /// provisions the node, and waits until it has a full copy. The active master keeps
     /// serving. You can interrupt the command at any time and run it again.
     ///
-    /// To erase a volume with data, confirm by typing the node's name. --yes is not
+    /// To erase an existing volume, confirm by typing the node's name. --yes is not
     /// enough for that; in scripts use --erase NODE. The command is refused unless the
     /// other master serves.
     ///
@@ -129,7 +129,7 @@ struct NodeRebuildArgs {
     /// Also rebuild a volume that DRBD still replicates to
     #[arg(long)]
     force: bool,
-    /// Erase a volume whose files cannot be read without saving a block image
+    /// Do not save a block image: erase the volume even if its files cannot be saved
     #[arg(long)]
     no_image: bool,
     #[command(flatten)]

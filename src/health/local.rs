@@ -141,8 +141,6 @@ impl NodeLocalState {
                 .filter(|marker| {
                     ![
                         ha_layout::DRBD_COMPARE_MARKER,
-                        ha_layout::VOLUME_ERASE_MARKER,
-                        ha_layout::VOLUME_REBUILD_MARKER,
                         layout::REBOOT_MARKER,
                         layout::FAILOVER_TEST_MARKER,
                     ]

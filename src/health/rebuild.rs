@@ -96,6 +96,19 @@ pub fn explain_lost_volumes(cluster: &Cluster, masters: [ObservedMaster; 2]) -> 
     Some(Vec::from_iter(descriptions).join(", and "))
 }
 
+/// Returns a master whose lost volume may have had changes that no remaining copy shows.
+pub fn find_lost_side<'a>(cluster: &Cluster, masters: [ObservedMaster<'a>; 2]) -> Option<&'a Node> {
+    if is_rebuild_unfinished(masters) {
+        return Some(masters[0].0);
+    }
+    explain_lost_volumes(cluster, masters)?;
+
+    let is_lost = |master: &ObservedMaster| {
+        !matches!(assess_volume(cluster, *master), VolumeCondition::Usable | VolumeCondition::Stale)
+    };
+    masters.into_iter().find(is_lost).map(|(node, _)| node)
+}
+
 /// Returns why DRBD will not bring `standby` back in sync with the `active` master by itself.
 fn explain_lost_standby(
     cluster: &Cluster,
@@ -112,7 +125,7 @@ fn explain_lost_standby(
 
     match assess_volume(cluster, standby) {
         _ if !is_connected && sizes.is_some_and(|(own, other)| own != other) => {
-            Some("has another size than the active master's")
+            Some("differs in size from the active master's")
         }
         // A resync resumes with the connection, and a rollback has a finding of its own.
         VolumeCondition::Usable
@@ -156,10 +169,12 @@ pub(super) fn check_volumes_usable(report: &ClusterReport, findings: &mut Findin
     });
     let has_master = report.master_report().is_some()
         || report.nodes.iter().any(|node| node.facts.moosefs.is_running("mfsmaster"));
-    let message = if is_rebuild_unfinished([first, second]) {
+    let message = if has_master {
+        None
+    } else if is_rebuild_unfinished([first, second]) {
         Some("the rebuild of both volumes is not finished".to_owned())
     } else {
-        explain_lost_volumes(cluster, [first, second]).filter(|_| has_served && !has_master)
+        explain_lost_volumes(cluster, [first, second]).filter(|_| has_served)
     };
     if let Some(message) = message {
         findings.add(&pair::VOLUMES_LOST, CLUSTER, message, "a volume with the current metadata");

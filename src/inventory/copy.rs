@@ -31,13 +31,16 @@ impl InventorySource {
         Self(Some(Arc::new((tree, secrets))))
     }
 
-    /// Returns the inventory as YAML. References to secrets stay, and each inline secret becomes a
-    /// reference to an environment variable. Comments are left out, because they may hold secrets.
+    /// Returns the inventory as YAML. Each inline secret, and each command that prints one, becomes
+    /// a reference to an environment variable. Comments are left out, because they may hold secrets.
     pub fn render_without_secrets(&self) -> Option<String> {
         let (tree, secrets) = self.0.as_deref()?;
         let mut variables = HashMap::new();
         let mut inline_secrets = HashMap::new();
-        for secret in secrets.iter().filter(|secret| secret.source == SecretSource::Plain) {
+        let is_removed = |secret: &&StoredSecret| {
+            matches!(secret.source, SecretSource::Plain | SecretSource::Command)
+        };
+        for secret in secrets.iter().filter(is_removed) {
             // An export and its mounts share a password, so they share the variable.
             let next = variables.len() + 1;
             let variable = *variables.entry(secret.value.expose()).or_insert(next);
@@ -59,12 +62,8 @@ struct CopyWriter<'a> {
 impl CopyWriter<'_> {
     /// Writes a value after its key or its dash, and ends the line.
     fn write_value(&mut self, node: &YamlNode, indent: usize) {
-        if let Some(tag) = &node.tag {
-            let _ = write!(self.text, " !{tag}");
-        }
-
         match &node.kind {
-            YamlValue::Scalar { text, plain } => self.write_scalar(node.at, text, *plain),
+            YamlValue::Scalar { text, plain } => self.write_scalar(node, text, *plain),
             YamlValue::List(items) if items.is_empty() => self.text += " []\n",
             YamlValue::Map(entries) if entries.is_empty() => self.text += " {}\n",
             YamlValue::List(items) => {
@@ -85,8 +84,8 @@ impl CopyWriter<'_> {
         }
     }
 
-    fn write_scalar(&mut self, at: SourcePosition, text: &str, is_plain: bool) {
-        let _ = if let Some((variable, label)) = self.inline_secrets.get(&at) {
+    fn write_scalar(&mut self, node: &YamlNode, text: &str, is_plain: bool) {
+        let _ = if let Some((variable, label)) = self.inline_secrets.get(&node.at) {
             let label = label.escape_debug();
             writeln!(self.text, " !env MFS_SECRET_{variable}{REMOVED_SECRET_COMMENT}{label}")
         } else if let Some(masked) = mask_embedded_password(text) {
@@ -96,7 +95,8 @@ impl CopyWriter<'_> {
                 " !enter-again {masked}{REMOVED_SECRET_COMMENT}the password in this value"
             )
         } else {
-            writeln!(self.text, " {}", quote(text, is_plain && !text.contains('\n')))
+            let tag = node.tag.as_ref().map(|tag| format!(" !{tag}")).unwrap_or_default();
+            writeln!(self.text, "{tag} {}", quote(text, is_plain && !text.contains('\n')))
         };
     }
 }
@@ -134,7 +134,7 @@ vip:
   command: |
     move-address --token command-secret
 masters: {disk: /dev/sdb}
-drbd: {secret: drbd-secret-1}
+drbd: {secret: !command 'vault --token token-secret-1'}
 moosefs: {auth: "auth-secret-1", master: {BACK_LOGS: 10}}
 ha: {witness_secret: !file secrets/witness, warm_standby: no}
 jobs: {backup: {nodes: [c]}}

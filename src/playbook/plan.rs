@@ -502,7 +502,9 @@ mod tests {
         let hosts = Some(["node1".to_owned(), "node2".to_owned()].into());
         let scope = PlanScope {
             hosts,
-            skip: crate::step::lifecycle::rebuild::STAGES_WITH_METADATA.map(str::to_owned).into(),
+            skip: crate::step::lifecycle::rebuild::STAGES_SKIPPED_BEFORE_RESTORE
+                .map(str::to_owned)
+                .into(),
             ..PlanScope::default()
         };
         let plan = StepFixture::new().plan_playbook("provision", &scope);

@@ -8,9 +8,9 @@ use crate::inventory::layout::INVENTORY_COPY;
 use crate::inventory::model::NodeRole;
 
 /// Replaces the file `$1` with standard input, unless it has that content.
-const STORE_SCRIPT: &str = r#"umask 077
-mkdir -p -m 755 "${1%/*}" && cat >"$1.new" || exit
-if cmp -s "$1.new" "$1"; then rm "$1.new"; else sync "$1.new" && mv "$1.new" "$1"; fi"#;
+const STORE_SCRIPT: &str = r#"mkdir -p "${1%/*}" && umask 077 || exit
+dd of="$1.new" conv=fsync status=none || exit
+if cmp -s "$1.new" "$1"; then rm "$1.new"; else mv "$1.new" "$1"; fi"#;
 
 /// Stores the copy on those of its nodes that this run is connected to. A failure is only a
 /// warning, because the cluster does not need the copy.

@@ -50,11 +50,12 @@ pub fn apply_stages(
     let stage_results = operation.run_plan(&job.plan);
     merge_and_check(operation, results, stage_results).map_err(|error| {
         match stages.contains(&"save") {
-        true => error.hint(
-            "nothing was erased; if no block image can be saved, --no-image continues without it",
-        ),
-        false => error,
-    }
+            true => error.hint(
+                "the HA agent and DRBD are stopped, and nothing was erased: free space if that is \
+                 the cause; with --no-image, the volume is erased even if nothing can be saved",
+            ),
+            false => error,
+        }
     })
 }
 

@@ -30,7 +30,8 @@ const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; 
                              eattr get /a; eattr set noowner /a; eattr delete noowner /a; quota \
                              get; quota set /a --size 1GiB; quota delete /a; sustained list; \
                              upgrade masters; support-bundle; history --from m1; node list; jobs \
-                             list; jobs run backup; jobs pause; jobs resume";
+                             list; jobs run backup; jobs pause; jobs resume; remove-ha; node \
+                             rebuild m2 --force";
 /// The commands that work on the control node alone. They get the signal before they start.
 const LOCAL_COMMAND_LINES: &str = "inventory check; playbook list; lab list; docs install; \
                                    completions bash; man pages; version";

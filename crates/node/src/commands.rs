@@ -172,7 +172,10 @@ pub fn run_master_command(
                 .and_then(print_output)
         }
         MasterCommand::ImageSpace => image::run_image_space(settings).and_then(print_output),
-        MasterCommand::SaveImage => image::run_save_image(settings).and_then(print_output),
+        MasterCommand::SaveImage => {
+            let may_be_detached = arguments.get_or(0, "") == "--detached";
+            image::run_save_image(settings, may_be_detached).and_then(print_output)
+        }
         MasterCommand::SavedImage => image::run_saved_image(settings).and_then(print_output),
         MasterCommand::Await => match wait::run_await(settings, arguments) {
             Ok(exit_code) => return exit_code,

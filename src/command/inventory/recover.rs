@@ -43,7 +43,9 @@ pub fn run_inventory_recover(context: &CommandContext, args: &InventoryRecoverAr
     }
 
     let file = path.display();
-    report::print_message(&format!("wrote {file}, as the last `mfsctl provision` has left it"));
+    report::print_message(&format!(
+        "wrote {file}, from the copy saved by the last `mfsctl provision`"
+    ));
     if !secrets.is_empty() {
         let lines = secrets.iter().map(|(line, name)| format!("\n  {file}:{line}: {name}"));
         report::print_data(&format!("Enter these secrets again:{}", String::from_iter(lines)));

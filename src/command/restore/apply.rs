@@ -23,7 +23,7 @@ use crate::step::lifecycle::restore::{MetadataBuildSpec, MetadataRestore, takes_
 use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts, ensure_preflight_passed};
 use crate::workflow::operation::{Operation, ensure_no_unfinished_conversion};
 use crate::workflow::outcome::finish_convergence;
-use crate::workflow::rebuild::end_unfinished;
+use crate::workflow::rebuild::{end_unfinished, provision_masters};
 use crate::workflow::restore_transfer;
 
 /// Restores the metadata from the best source. If necessary, it first rebuilds both volumes, or with
@@ -278,7 +278,7 @@ fn finish_earlier_rebuild(operation: &mut Operation, args: &RestoreMetaArgs) -> 
     report::print_message(steps);
     operation.journal_start()?;
     let mut results = HostResults::new();
-    match rebuild::finish_rebuild(operation, &mut results) {
+    match provision_masters(operation, &[], &mut results) {
         Ok(()) => finish_convergence(operation, &results, "in sync"),
         Err(error) => Err(end_unfinished(operation, &results, error)),
     }

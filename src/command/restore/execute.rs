@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use remote::CommandRequest;
 
-use super::rebuild::finish_rebuild;
 use super::sources::{self, RestoreSnapshot};
 use super::target::{plan_on_reachable_nodes, restore_check_context};
 use super::{RestoreMetaArgs, apply_before_change, observe_without_lock};
@@ -25,6 +24,7 @@ use crate::step::lifecycle::restore::{
 };
 use crate::workflow::observe;
 use crate::workflow::operation::Operation;
+use crate::workflow::rebuild::provision_masters;
 use crate::workflow::restore_transfer::transfer_source;
 use crate::workflow::switchover::verify::StallTimer;
 
@@ -258,7 +258,7 @@ impl RestoreRun {
         before: &RestoreSnapshot,
     ) -> Result<RestoreOutcome> {
         if self.follows_rebuild {
-            finish_rebuild(operation, &mut self.results)?;
+            provision_masters(operation, &[], &mut self.results)?;
         }
         Ok(RestoreOutcome::Serving(self.verify_cluster(operation, before)))
     }

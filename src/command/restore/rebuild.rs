@@ -16,14 +16,18 @@ use super::{
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::HostResults;
 use crate::error::{Error, Result};
+use crate::fact::HostFacts;
 use crate::health::rebuild::{explain_lost_volumes, is_rebuild_unfinished};
 use crate::health::restore::{RestoreAssessment, RestoreChoice, RestoreSource, RestoreSourceKind};
-use crate::inventory::layout::high_availability::{HA_CONF, VOLUME_ERASE_MARKER};
+use crate::inventory::layout::high_availability::{
+    HA_CONF, VOLUME_ERASE_MARKER, VOLUME_REBUILD_MARKER,
+};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::report;
-use crate::step::lifecycle::rebuild::{STAGES_WITH_METADATA, VolumeRebuild, saved_metadata_dir};
-use crate::step::storage::drbd::may_have_data;
+use crate::step::lifecycle::rebuild::{
+    STAGES_SKIPPED_BEFORE_RESTORE, VolumeRebuild, has_volume, saved_metadata_dir,
+};
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::operation::{Operation, operator_identity};
 use crate::workflow::rebuild::{self, require_reachable_masters};
@@ -42,6 +46,20 @@ pub fn is_unfinished(cluster: &Cluster, state: &ClusterState) -> bool {
     require_reachable_masters(cluster, state).is_ok_and(is_rebuild_unfinished)
 }
 
+/// Returns whether an unfinished rebuild has not yet put metadata on the new volumes.
+fn can_resume(cluster: &Cluster, snapshot: &RestoreSnapshot) -> bool {
+    let has_metadata = snapshot.sources.iter().any(|source| {
+        source.kind == RestoreSourceKind::Volume
+            && source.contents.as_ref().is_ok_and(|directory| !directory.files.is_empty())
+    });
+    is_unfinished(cluster, &snapshot.state)
+        && (is_erasure_pending(&snapshot.state) || !has_metadata)
+}
+
+fn is_erasure_pending(state: &ClusterState) -> bool {
+    state.values().flatten().any(|facts| facts.pending.contains(VOLUME_ERASE_MARKER))
+}
+
 /// Returns why the volumes must be rebuilt before the restore, or `None` if they need not be.
 pub fn find_rebuild_reason(
     cluster: &Cluster,
@@ -49,7 +67,7 @@ pub fn find_rebuild_reason(
     snapshot: &RestoreSnapshot,
 ) -> Result<Option<String>> {
     let is_serving = snapshot.live_version().is_some();
-    let is_resumed = is_unfinished(cluster, &snapshot.state);
+    let is_resumed = can_resume(cluster, snapshot);
     if args.rebuild_volumes && !is_resumed {
         if is_serving {
             return Err(Error::refused("--rebuild-volumes: a master serves from its volume")
@@ -101,7 +119,7 @@ pub fn rebuild_volumes(
     ensure_restorable_without_volumes(operation, args, backups, from.as_deref(), &choice)?;
 
     rebuild::apply_stages(operation, &masters, &["erase"], &options, results)?;
-    rebuild::provision_masters(operation, &STAGES_WITH_METADATA, results)?;
+    rebuild::provision_masters(operation, &STAGES_SKIPPED_BEFORE_RESTORE, results)?;
     rebuild::apply_stages(operation, &masters, &["paused"], &options, results)?;
     Ok(Some(RebuiltVolumes { accepted_version: choice.next, from }))
 }
@@ -113,11 +131,16 @@ fn plan_rebuild(
     snapshot: &RestoreSnapshot,
 ) -> Result<RunOptions> {
     let masters = require_reachable_masters(operation.cluster, &snapshot.state)?;
-    let has_begun = masters.iter().all(|master| is_rebuild_unfinished([*master; 2]));
-    let erased = masters.iter().filter(|(_, facts)| match has_begun {
-        true => facts.pending.contains(VOLUME_ERASE_MARKER),
-        false => facts.files.content(HA_CONF).is_some(),
-    });
+    let is_resumed = can_resume(operation.cluster, snapshot);
+    let has_old_volume = |facts: &HostFacts| {
+        let is_unrecorded = !facts.pending.contains(VOLUME_REBUILD_MARKER);
+        !is_resumed
+            || facts.pending.contains(VOLUME_ERASE_MARKER)
+            || (is_unrecorded && is_erasure_pending(&snapshot.state))
+    };
+    let erased = masters
+        .iter()
+        .filter(|(_, facts)| facts.files.content(HA_CONF).is_some() && has_old_volume(facts));
 
     let restore = repair::new_or_resumed_restore(operation, args, snapshot, &masters[0].0.name);
     let rebuild = VolumeRebuild {
@@ -159,7 +182,8 @@ fn confirm_rebuild(
     print_rebuild_plan(operation, args, &assessment, &choice, &job.plan, reason);
 
     sources::ensure_running_metaloggers_readable(state, &snapshot.unreachable)?;
-    let provision = rebuild::provision_masters_job(cluster, state.clone(), &STAGES_WITH_METADATA)?;
+    let provision =
+        rebuild::provision_masters_job(cluster, state.clone(), &STAGES_SKIPPED_BEFORE_RESTORE)?;
     change::ensure_no_downgrade(operation, state, &[&provision.plan])?;
     if args.dry_run {
         return Ok(None);
@@ -167,16 +191,16 @@ fn confirm_rebuild(
     restore_transfer::ensure_local_backup_intact(operation, &snapshot.sources[choice.base])?;
 
     let erased = options.rebuild.iter().flat_map(|rebuild| &rebuild.erased);
-    let with_data: BTreeSet<&str> = erased
+    let with_volume: BTreeSet<&str> = erased
         .filter(|name| {
             let master = cluster.node(name).zip(facts_of(state, name));
-            master.is_some_and(|(node, facts)| may_have_data(node, facts))
+            master.is_some_and(|(node, facts)| has_volume(node, facts))
         })
         .map(String::as_str)
         .collect();
-    if !with_data.is_empty() {
-        let names = Vec::from_iter(with_data).join(" and ");
-        let prompt = format!("ERASE the volume of {names}, after saving what is readable");
+    if !with_volume.is_empty() {
+        let names = Vec::from_iter(with_volume).join(" and ");
+        let prompt = format!("ERASE the metadata volume on {names}, after saving what is readable");
         operation.confirm_by_typing(&cluster.name, args.erase.as_deref(), "--erase", &prompt)?;
     }
 
@@ -239,17 +263,10 @@ fn ensure_restorable_without_volumes(
         return Ok(());
     }
     Err(Error::failed(format!(
-        "no copy outside the volumes reaches version {}, so nothing was erased",
+        "version {} exists only on the volumes, so nothing was erased",
         confirmed.next
     ))
     .hint(
         "check the free space in /var/lib/mfsctl-restore on the masters, and run the command again",
     ))
-}
-
-/// Completes the provisioning of rebuilt masters that serve, and waits until they are in sync.
-pub fn finish_rebuild(operation: &mut Operation, results: &mut HostResults) -> Result<()> {
-    let masters = Vec::from_iter(operation.cluster.names_with_role(NodeRole::Master));
-    rebuild::provision_masters(operation, &[], results)?;
-    rebuild::apply_stages(operation, &masters, &["finished"], &RunOptions::default(), results)
 }

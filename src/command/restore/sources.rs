@@ -18,7 +18,7 @@ use crate::error::{Error, Result, quote_if_needed};
 use crate::fact::drbd_status::DrbdDataState;
 use crate::fact::restore::{self, RestoreFacts};
 use crate::health::ClusterReport;
-use crate::health::rebuild::{explain_lost_volumes, is_rebuild_unfinished};
+use crate::health::rebuild::find_lost_side;
 use crate::health::restore::{
     RestoreAssessment, RestoreEvidence, RestoreSource, RestoreSourceKind, assess_restore_sources,
 };
@@ -183,7 +183,9 @@ pub fn observe_restore_sources(
         *file_system_id_counts.entry(*id).or_default() += 1;
     }
 
-    let unread_side = find_unread_side(cluster, &state, &sources);
+    let is_serving = report.master_report().is_some();
+    let lost_side = find_lost_volume(cluster, &state).filter(|_| !is_serving);
+    let unread_side = find_unread_side(cluster, &state, &sources).or(lost_side);
     Ok(RestoreSnapshot {
         report,
         state,
@@ -207,9 +209,7 @@ fn probe_servers(
     let names = servers.map(|node| node.name.clone()).collect();
 
     // A volume that DRBD does not use is a source only if no other could serve.
-    let reads_detached = require_reachable_masters(cluster, state).is_ok_and(|masters| {
-        is_rebuild_unfinished(masters) || explain_lost_volumes(cluster, masters).is_some()
-    });
+    let reads_detached = find_lost_volume(cluster, state).is_some();
     let probe_results = fleet.for_each_host(&names, |node, slot, semaphore| {
         facts_of(state, &node.name).ok_or_else(|| survey_failure_reason(state, &node.name))?;
         semaphore.with_permit(|| {
@@ -229,6 +229,12 @@ fn probe_servers(
         }
     }
     (restore_facts, unreachable)
+}
+
+/// Returns the name of a master whose volume is lost, if the other one cannot serve either.
+fn find_lost_volume(cluster: &Cluster, state: &ClusterState) -> Option<String> {
+    let masters = require_reachable_masters(cluster, state).ok()?;
+    find_lost_side(cluster, masters).map(|node| node.name.clone())
 }
 
 /// Returns the name of a master whose volume could not be read although DRBD does not consider it

@@ -11,7 +11,9 @@ use crate::workflow::operation::Operation;
 pub fn explain_volume_failure(results: &HostResults) -> Option<&'static str> {
     let stops = results.values().filter_map(|result| result.stopped.as_ref());
     stops.filter(|stop| stop.kind == StopKind::Failed).find_map(|stop| match stop.stage.as_str() {
-        "repair" => Some("xfs_repair cannot repair the file system"),
+        "repair" if stop.action.as_ref().is_some_and(|action| action.contains("xfs_repair")) => {
+            Some("xfs_repair cannot repair the file system")
+        }
         "install" if stop.reason.contains("MiB are needed") => Some("the volume is too full"),
         _ => None,
     })

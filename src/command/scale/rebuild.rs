@@ -12,9 +12,7 @@ use crate::inventory::layout::high_availability::HA_CONF;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::PlanScope;
 use crate::report;
-use crate::step::lifecycle::rebuild::VolumeRebuild;
-use crate::step::lifecycle::restore::restore_work_dir;
-use crate::step::storage::drbd::may_have_data;
+use crate::step::lifecycle::rebuild::{VolumeRebuild, has_volume};
 use crate::step::storage::drbd::volume::is_disk_attached;
 use crate::step::{ClusterState, RunOptions, facts_of, is_primary};
 use crate::workflow::operation::Operation;
@@ -40,7 +38,7 @@ pub fn rebuild_node(context: &CommandContext, args: &NodeRebuildArgs) -> Result<
     let is_replicating = is_disk_attached(&cluster, facts)
         && facts.drbd.resource(&cluster).is_some_and(|r| r.connection.is_connected());
     let erases = facts.files.content(HA_CONF).is_some() && (args.force || !is_replicating);
-    let erases_data = erases && may_have_data(node, facts);
+    let erases_data = erases && has_volume(node, facts);
 
     let provision = rebuild::provision_masters_job(&cluster, state.clone(), &[])?;
     change::ensure_no_downgrade(&operation, &state, &[&provision.plan])?;
@@ -60,8 +58,8 @@ pub fn rebuild_node(context: &CommandContext, args: &NodeRebuildArgs) -> Result<
 
     let peer = &cluster.peer(node).name;
     let summary = format!(
-        "{name} receives a full copy from {peer}, which keeps serving; changes that only {name} has \
-         are no longer served",
+        "{name} receives a full copy from {peer}, which keeps serving; changes that exist only on \
+         {name} are discarded",
         name = node.name
     );
     if dry_run {
@@ -80,9 +78,8 @@ pub fn rebuild_node(context: &CommandContext, args: &NodeRebuildArgs) -> Result<
     let mut results = HostResults::new();
     let outcome = erase_and_provision(&mut operation, node, &options, &mut results);
     if erases_data && run::all_succeeded(&results) {
-        let saved = restore_work_dir(&operation.run_id);
-        let note = format!("the readable files of the old volume are in {}:{saved}", node.name);
-        operation.monitor.print_note(&note);
+        let note = "`mfsctl restore-meta --list` shows the metadata saved from the old volume";
+        operation.monitor.print_note(note);
     }
     match outcome {
         Ok(()) => finish_convergence(&mut operation, &results, "in sync"),

@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 use remote::shell::shell_join;
 
 use super::restore::{HOLD_REASON, RESTORE_STEP_TIMEOUT, restore_work_dir};
+use crate::fact::HostFacts;
 use crate::fact::node_program::{metadata_command, node_program_call};
 use crate::inventory::layout::high_availability::{
     HA_AGENT_UNIT, HA_UNIT, KEEPALIVED_UNIT, VOLUME_ERASE_MARKER, VOLUME_REBUILD_MARKER,
 };
 use crate::inventory::layout::{PENDING_DIR, moosefs as moosefs_layout};
-use crate::inventory::model::{DiskLayout, MasterStorage};
+use crate::inventory::model::{DiskLayout, MasterStorage, Node};
 use crate::step::ha_agent::split_brain::{IMAGE_DIRECTORY, IMAGE_TIMEOUT};
 use crate::step::moosefs::daemon::script_command;
-use crate::step::storage::drbd::may_have_data;
 use crate::step::storage::lvm::is_disk_in_group;
 use crate::step::{
     ActionImpact, ActionKind, HostAction, StepDefinition, StepOutcome, StepView, ha_agent,
@@ -54,8 +54,8 @@ pub const STEPS: &[StepDefinition] = &[
 ];
 
 /// The stages of `provision` that would create metadata, or that need a serving master.
-pub const STAGES_WITH_METADATA: [&str; 6] =
-    ["metadata", "serving", "standby", "metaloggers", "joined", "in-sync"];
+pub const STAGES_SKIPPED_BEFORE_RESTORE: [&str; 7] =
+    ["metadata", "serving", "standby", "metaloggers", "joined", "in-sync", "rebuilt"];
 
 const REBUILD_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/examine.sh"),
@@ -83,6 +83,14 @@ pub struct VolumeRebuild {
     pub is_standby_only: bool,
     /// Whether a volume whose files cannot be read is erased without a block image.
     pub skips_image: bool,
+}
+
+/// Returns whether a master has a logical volume, or may have one. Even one with new DRBD metadata
+/// can hold a file system.
+pub fn has_volume(master: &Node, facts: &HostFacts) -> bool {
+    let is_listed =
+        |storage: &MasterStorage| facts.blocks.logical_volume(&storage.vg, &storage.lv).is_some();
+    facts.blocks.lvm_failed || master.storage.as_ref().is_some_and(is_listed)
 }
 
 /// Returns the directory in which the run `run_id` saves the metadata of an erased volume.
@@ -136,7 +144,7 @@ fn stop_actions(
 
 /// Returns the actions that save the volume's files, and a block image if that fails.
 fn save_actions(view: &StepView, rebuild: &VolumeRebuild, _: &MasterStorage) -> Vec<HostAction> {
-    if !may_have_data(view.node, view.facts) {
+    if !has_volume(view.node, view.facts) {
         return Vec::new();
     }
     let work_dir = restore_work_dir(&rebuild.run_id);
@@ -159,7 +167,7 @@ fn save_actions(view: &StepView, rebuild: &VolumeRebuild, _: &MasterStorage) -> 
 
     let save_image = HostAction::run(
         format!("save a block image of the volume under {IMAGE_DIRECTORY}"),
-        node_program_call(["save-image"]),
+        node_program_call(["save-image", "--detached"]),
     );
     let save_image = save_image.only_if("not all files were saved", ["test", "!", "-e", &archive]);
 

@@ -50,10 +50,13 @@ pub(super) fn run_image_space(settings: &HaSettings) -> Result<String, CommandRe
         .or_else(|reason| refuse_command(format!("image-space: {reason}")))
 }
 
-/// Runs `save-image`, which writes and verifies an image on a disconnected Secondary, or of a volume
-/// that DRBD has not attached. Returns a report in the format of `save-side`.
-pub(super) fn run_save_image(settings: &HaSettings) -> Result<String, CommandRefusal> {
-    let replication = match volume_view::is_detached(settings) {
+/// Runs `save-image`, which writes and verifies an image on a disconnected Secondary. A volume that
+/// `may_be_detached` need not be attached to DRBD. Returns a report in the format of `save-side`.
+pub(super) fn run_save_image(
+    settings: &HaSettings,
+    may_be_detached: bool,
+) -> Result<String, CommandRefusal> {
+    let replication = match may_be_detached && volume_view::is_detached(settings) {
         true => AllowedReplication::Detached,
         false => AllowedReplication::Disconnected,
     };

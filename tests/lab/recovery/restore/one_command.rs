@@ -150,7 +150,7 @@ pub const VOLUME_SCENARIOS: &[LabScenario] = &[
         w.wait_until(&active, "test -e /var/lib/mfs-ha/rolled-back", 120);
         w.wait_until(standby, "drbd | grep ds:Outdated", 240);
 
-        recover_as_status_says(w, "volumes-lost", &["--erase"]);
+        recover_as_status_says(w, "volumes-lost", &["--erase", "--accept-rollback-to"]);
         verify_files(w, "snapshot");
     }),
     ("volume_is_too_full_for_the_restore", |w| {
