@@ -74,7 +74,7 @@ pub fn create_backup(
     let mut operation = Operation::new(context, cluster)?;
     operation.journal_start_best_effort()?;
     let outcome = source::resolve_backup_source(&mut operation, selection)
-        .and_then(|source| download_and_store(&mut operation, &store, source, request.quiet));
+        .and_then(|source| download_and_store(&operation, &store, source, request.quiet));
     let result = match &outcome {
         Ok((_, manifest)) if manifest.degraded.is_empty() => RunResult::Done,
         Ok(_) => RunResult::Incomplete,

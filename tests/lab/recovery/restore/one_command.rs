@@ -45,8 +45,9 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
     ("standby_has_another_size", |w| {
         let standby = peer_of(&active_master(w));
         w.sh(standby, &format!("{STOP_STANDBY} && lvreduce -q -f -L 400M {VOLUME}"));
+        w.sh(standby, &format!("dd if=/dev/zero of={VOLUME} bs=1M count=1 conv=fsync"));
         w.sh(standby, "drbdadm -- --force create-md mfs && drbdadm up mfs");
-        recover_as_status_says(w, "volume-needs-rebuild", &[]);
+        recover_as_status_says(w, "volume-needs-rebuild", &["--erase"]);
     }),
     ("standby_has_a_new_disk", |w| {
         replace_disk(w, peer_of(&active_master(w)));
