@@ -237,7 +237,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
     ("a_mount_of_a_masters_own_address", |w| {
-        w.sh("cl", &format!("umount /mnt/mfs && mfsmount /mnt/mfs -H {}", active_master(w)));
+        let active = active_master(w);
+        let address = w.lab().spec().nodes.iter().find(|n| n.name == active).unwrap().address;
+        w.sh("cl", &format!("umount /mnt/mfs && mfsmount /mnt/mfs -H {address}"));
         apply_remedy(w, "mount-bypasses-vip");
         w.sh("cl", "grep 'mfsmaster:9421 /mnt/mfs ' /proc/mounts");
     }),
