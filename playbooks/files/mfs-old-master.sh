@@ -50,7 +50,7 @@ no_data_path='DATA_PATH = /nonexistent'
 # add_line LINE: appends a line to the old master's configuration, unless it is there.
 add_line() {
 	! file_matches "$config" -xF "$1" || return 0
-	{ prepare "$config" && { ! path_is -s "$into" || sed '$a\' "$into"; } >"$draft" && echo "$1" >>"$draft"; } ||
+	{ prepare "$config" && { ! path_is -s "$into" || awk 1 "$into"; } >"$draft" && echo "$1" >>"$draft"; } ||
 		fail "$config cannot be changed"
 	if path_is -e "$into"; then replace; else replace 0644 root:root; fi || exit
 }

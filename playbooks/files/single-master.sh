@@ -1,11 +1,11 @@
 # Functions for moving the service between a single mfsmaster and a master pair. Requires examine.sh,
 # replace.sh and master-pids.sh.
-# shellcheck disable=SC2034,SC2154,SC2317 # shares variables and functions with other scripts
 set -u
 PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
 export PATH LC_ALL
 record=/var/lib/mfsctl/conversion
 address_unit=moosefs-address.service
+# shellcheck disable=SC2034 # the old master does not need it
 ha_units='keepalived.service mfs-ha.service mfs-ha-agent.service mfs-warm.service'
 
 fail() {

@@ -50,6 +50,11 @@ fn all_scripts_pass_shellcheck() {
                 &name,
                 &[read("examine.sh"), replace.clone(), read(&name)].concat(),
             ),
+            "mfs-old-master.sh" | "mfs-new-master.sh" | "mfs-remove-ha.sh" => {
+                let parts =
+                    ["examine.sh", "replace.sh", "master-pids.sh", "single-master.sh", &name];
+                assert_script_is_clean(&name, &parts.map(read).concat())
+            }
             "mfs-adopt-move.sh" => {
                 assert_script_is_clean(&name, &[read("examine.sh"), read(&name)].concat())
             }
@@ -59,7 +64,8 @@ fn all_scripts_pass_shellcheck() {
             "mfs-mount.sh" | "mfs-unmount.sh" => {
                 assert_script_is_clean(&name, &[mounted.as_str(), &read(&name)].concat())
             }
-            "apt-lists.sh" | "examine.sh" | "mfs-mounted.sh" | "replace.sh" => {}
+            "apt-lists.sh" | "examine.sh" | "mfs-mounted.sh" | "replace.sh"
+            | "single-master.sh" => {}
             _ if name.ends_with(".sh") => assert_script_is_clean(&name, &read(&name)),
             _ => {}
         }
