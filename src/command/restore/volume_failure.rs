@@ -8,7 +8,7 @@ use crate::engine::run::{self, HostResults, StopKind};
 use crate::workflow::operation::Operation;
 
 /// Returns what is wrong with the volume, if that has caused the failure in `results`.
-pub fn explain_volume_failure(results: &HostResults) -> Option<&'static str> {
+fn explain_volume_failure(results: &HostResults) -> Option<&'static str> {
     let stops = results.values().filter_map(|result| result.stopped.as_ref());
     stops.filter(|stop| stop.kind == StopKind::Failed).find_map(|stop| match stop.stage.as_str() {
         "repair" if stop.action.as_ref().is_some_and(|action| action.contains("xfs_repair")) => {
@@ -26,8 +26,15 @@ pub fn offer_rebuild_after_failure(
     args: &RestoreMetaArgs,
     results: &HostResults,
 ) -> Option<&'static str> {
-    let can_confirm = args.erase.is_some() || std::io::stdin().is_terminal();
-    let reason = explain_volume_failure(results).filter(|_| can_confirm)?;
+    let reason = explain_volume_failure(results)?;
+    if args.erase.is_none() && !std::io::stdin().is_terminal() {
+        operation.monitor.print_note(&format!(
+            "{reason}, so mfsctl could restore on new volumes; --yes is not enough for this: add \
+             --erase {}",
+            operation.cluster.name
+        ));
+        return None;
+    }
 
     let failure = run::format_stop_reasons(results).join("\n");
     operation.monitor.print_note(&operation.masker.mask(&failure));

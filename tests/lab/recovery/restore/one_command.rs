@@ -162,7 +162,7 @@ pub const VOLUME_SCENARIOS: &[LabScenario] = &[
                     of=/data/drbd/filler; done; :";
         run_on_mounted_volume(w, &active, fill);
 
-        let (_, run) = complete_confirmations(w, "restore-meta --erase rollback", true);
+        let (_, run) = complete_confirmations(w, &restore_command_after_the_pause(w), true);
         run.unwrap().assert_exit(0).assert_output(&["the volume is too full"]);
         w.sh(&active, "for archive in /var/lib/mfsctl-restore/*/other-files.tar; do tar -xOf $archive ./notes; done | grep -x kept");
         assert_recovered(w);
@@ -173,8 +173,7 @@ pub const VOLUME_SCENARIOS: &[LabScenario] = &[
         let active = crash_service_under_hold(w);
         w.sh(&active, "drbdadm primary mfs && dd if=/dev/zero of=/dev/drbd0 bs=1M count=500 conv=fsync && udevadm settle; mfs-ha demote");
 
-        let (_, run) =
-            complete_confirmations(w, "restore-meta --repair-volume --erase rollback", true);
+        let (_, run) = complete_confirmations(w, &restore_command_after_the_pause(w), true);
         run.unwrap().assert_exit(0).assert_output(&["xfs_repair cannot repair"]);
         assert_recovered(w);
         verify_files(w, "wiped");
@@ -190,16 +189,33 @@ fn write_and_replicate(w: &LabWorld, set: &str) {
 
 /// Returns the arguments of the first mfsctl command in the advice of a finding.
 fn command_of_finding(w: &LabWorld, id: &str) -> String {
+    command_in_status(w, |finding| finding["id"] == id)
+}
+
+/// Lets the HA agents try to serve a damaged volume, and returns the restore that `status` advises.
+fn restore_command_after_the_pause(w: &LabWorld) -> String {
+    for master in MASTERS {
+        w.sh(master, "mfs-ha unhold");
+    }
+    command_in_status(w, |finding| {
+        let first_command = finding["fix"].as_str().and_then(|fix| fix.split_once("`mfsctl "));
+        first_command.is_some_and(|(_, command)| {
+            command.starts_with("restore-meta") && !command.starts_with("restore-meta --list")
+        })
+    })
+}
+
+fn command_in_status(w: &LabWorld, is_wanted: impl Fn(&serde_json::Value) -> bool) -> String {
     for _ in 0..30 {
         let status = w.mfsctl(&["status", "--format", "json"], 120).json();
         let findings = status["findings"].as_array().unwrap();
-        if let Some(finding) = findings.iter().find(|finding| finding["id"] == id) {
+        if let Some(finding) = findings.iter().find(|finding| is_wanted(finding)) {
             let (_, rest) = finding["fix"].as_str().unwrap().split_once("`mfsctl ").unwrap();
             return rest.split('`').next().unwrap().to_owned();
         }
         thread::sleep(Duration::from_secs(2));
     }
-    panic!("status does not report {id}:\n{}", w.mfsctl(&["status"], 120).stdout);
+    panic!("status names no command:\n{}", w.mfsctl(&["status"], 120).stdout);
 }
 
 /// Adds `--yes` to `command`, and then each confirmation that mfsctl asks for. Returns the complete
