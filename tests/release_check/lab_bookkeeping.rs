@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 use command_coverage::untested_commands;
 use lab_cache::LabCache;
 use results::{ResultsFile, TestOutcome, TestResult};
+use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 
 use super::Checkout;
 
@@ -123,6 +124,25 @@ fn eviction_spares_recently_used_and_locked_labs() {
         ["locked", "reused", "unused"].map(|key| cache.dir.join(key).exists()),
         [true, true, false]
     );
+}
+
+#[test]
+fn an_entry_is_unlocked_although_its_descriptor_was_duplicated_as_by_a_fork() {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = LabCache { dir: dir.path().join("cache"), budget_bytes: 0 };
+    let entry = cache.lock_entry("key");
+    entry.save(&create_lab(dir.path()));
+
+    let is_entry = |link: &PathBuf| fs::read_link(link).is_ok_and(|to| to == cache.dir.join("key"));
+    let links = fs::read_dir("/proc/self/fd").unwrap().map(|link| link.unwrap().path());
+    let link = Vec::from_iter(links).into_iter().find(is_entry).unwrap();
+    let number = link.file_name().unwrap().to_str().unwrap().parse().unwrap();
+    let process = pidfd_open(getpid(), PidfdFlags::empty()).unwrap();
+    let _shared = pidfd_getfd(process, number, PidfdGetfdFlags::empty()).unwrap();
+
+    drop(entry);
+    cache.evict();
+    assert!(!cache.dir.join("key").exists());
 }
 
 #[test]

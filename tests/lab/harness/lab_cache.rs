@@ -21,7 +21,30 @@ pub struct LabCache {
 /// The place of one saved lab, which may be empty. It is locked until this value is dropped.
 pub struct CacheEntry {
     dir: PathBuf,
-    _lock: File,
+    _lock: ExclusiveLock,
+}
+
+/// A locked file that is unlocked when it is dropped. Closing it would not be enough, because a
+/// process that another thread has just forked shares the lock until it executes its program.
+struct ExclusiveLock(File);
+
+impl ExclusiveLock {
+    fn acquire(path: &Path) -> Self {
+        let file = File::open(path).unwrap();
+        flock(&file, FlockOperation::LockExclusive).unwrap();
+        Self(file)
+    }
+
+    fn try_acquire(path: &Path) -> Option<Self> {
+        let file = File::open(path).unwrap();
+        flock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| Self(file))
+    }
+}
+
+impl Drop for ExclusiveLock {
+    fn drop(&mut self) {
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
 }
 
 impl LabCache {
@@ -32,12 +55,11 @@ impl LabCache {
         loop {
             // A lab contains its SSH key.
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).unwrap();
-            let lock = File::open(&dir).unwrap();
-            flock(&lock, FlockOperation::LockExclusive).unwrap();
+            let lock = ExclusiveLock::acquire(&dir);
 
-            let was_evicted = lock.metadata().unwrap().nlink() == 0;
+            let was_evicted = lock.0.metadata().unwrap().nlink() == 0;
             if !was_evicted {
-                lock.set_modified(SystemTime::now()).unwrap();
+                lock.0.set_modified(SystemTime::now()).unwrap();
                 return CacheEntry { dir, _lock: lock };
             }
         }
@@ -46,8 +68,7 @@ impl LabCache {
     /// Deletes the least recently used entries that exceed the budget, except those that are
     /// locked.
     pub fn evict(&self) {
-        let cache_lock = File::open(&self.dir).unwrap();
-        flock(&cache_lock, FlockOperation::LockExclusive).unwrap();
+        let _cache_lock = ExclusiveLock::acquire(&self.dir);
 
         let mut entries: Vec<PathBuf> =
             fs::read_dir(&self.dir).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -56,9 +77,8 @@ impl LabCache {
         let mut used_bytes = 0;
         for dir in entries {
             used_bytes += allocated_bytes(&dir);
-            let lock = File::open(&dir).unwrap();
             if used_bytes > self.budget_bytes
-                && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
+                && let Some(_lock) = ExclusiveLock::try_acquire(&dir)
             {
                 fs::remove_dir_all(&dir).unwrap();
             }
