@@ -4,9 +4,11 @@
 /// The file with the random id that the kernel chooses at each boot.
 pub const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Prints the boot id, the kernel of the next boot and its DRBD version. Without grubby, as on
-/// Debian, GRUB starts the highest version. A machine without kernel images gets its kernel from
-/// outside.
+/// Defines the shell function `find_pinned_kernel`.
+pub(super) const PINNED_KERNEL_FUNCTION: &str = include_str!("boot/pinned_kernel.sh");
+
+/// Prints the boot id, the kernel of the next boot and its DRBD version. Without a pin or grubby,
+/// GRUB starts the highest version. A machine without kernel images gets its kernel from outside.
 ///
 /// If `$1` is `true`, it also prints why the node needs a reboot. On Enterprise Linux, a check that
 /// fails or is missing counts as a reason.
@@ -27,7 +29,7 @@ pub struct BootFacts {
 /// Returns the script whose output [`BootFacts::parse`] reads. Finding the reason for a reboot can
 /// take several seconds, so it is optional.
 pub fn boot_script(with_reboot_reason: bool) -> String {
-    format!("set -- {with_reboot_reason}\n{BOOT_SCRIPT}")
+    format!("set -- {with_reboot_reason}\n{PINNED_KERNEL_FUNCTION}{BOOT_SCRIPT}")
 }
 
 impl BootFacts {
@@ -113,6 +115,31 @@ mod tests {
         let current = BootFacts::parse("id=abc\nnext=6.1.0-9\ndrbd=8.4.11\n").unwrap();
         assert_eq!(observe(&images, &[("grubby", "echo /boot/vmlinuz-6.1.0-9")]), current);
         assert_eq!(observe(&[], &[]), current);
+    }
+
+    #[test]
+    fn a_pinned_kernel_is_the_next_one_and_needs_no_reboot() {
+        const GRUB: &str = "/boot/grub/grub.cfg";
+        const PIN: &str = "/etc/kernel/proxmox-boot-pin";
+        let observe_with = |files: &[(&str, &str)]| {
+            let images = [("/boot/vmlinuz-6.1.0-10", ""), ("/boot/vmlinuz-6.1.0-9", "")];
+            observe(&[&images, files].concat(), &[])
+        };
+        let saved_entry = ("/boot/grub/grubenv", "saved_entry=a>gnulinux-6.1.0-9-advanced-1f\n");
+
+        let current = BootFacts::parse("id=abc\nnext=6.1.0-9\ndrbd=8.4.11\n").unwrap();
+        for files in [
+            &[(PIN, "6.1.0-9\n")][..],
+            &[(PIN, "6.1.0-10\n"), ("/etc/kernel/next-boot-pin", "6.1.0-9")],
+            &[(GRUB, "   set default=\"Advanced options>Debian, with Linux 6.1.0-9\"\n")],
+            &[(GRUB, "   set default=\"${saved_entry}\"\n"), saved_entry],
+        ] {
+            assert_eq!(observe_with(files), current, "{files:?}");
+        }
+
+        for files in [&[(PIN, "5.15.0-1\n")][..], &[(GRUB, "set default=\"0\"\n"), saved_entry]] {
+            assert_eq!(observe_with(files).next_kernel, "6.1.0-10", "{files:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 use remote::shell;
 
+use super::boot::PINNED_KERNEL_FUNCTION;
 use super::drbd_status::{self, DrbdResource, DrbdStatus};
 use super::mount::BOUNDED_FUNCTION;
 use super::{FactError, ShellProbe};
@@ -128,7 +129,7 @@ pub fn drbd_probe(cluster: &Cluster, node: &Node) -> Option<ShellProbe> {
         cluster.mount_point.clone(),
     ];
     let script = format!(
-        "set -- {}\n{IS_DRBD9_FUNCTION}{BOUNDED_FUNCTION}{SCRIPT}",
+        "set -- {}\n{IS_DRBD9_FUNCTION}{BOUNDED_FUNCTION}{PINNED_KERNEL_FUNCTION}{SCRIPT}",
         shell::shell_join(&args)
     );
     Some(ShellProbe { name: NAME.to_owned(), script })
@@ -388,6 +389,7 @@ mod tests {
         let dir = FakeNodeDir::with_files(&[]);
         let probe = first_master_script()
             .replace("/boot/", &dir.path_of(""))
+            .replace("/etc/kernel/", &dir.path_of(""))
             .replace("/proc/sys/kernel/osrelease", &dir.path_of("release"));
         let reported_with_default = |running: &str, with_drbd: &str, chosen: &str| {
             dir.write("release", format!("{running}\n"));
@@ -411,6 +413,14 @@ mod tests {
             None,
             "somebody followed the advice"
         );
+        dir.write("proxmox-boot-pin", "6.1.0-9-amd64\n");
+        assert_eq!(reported("6.1.0-9-amd64", " 6.1.0-9-amd64 "), None, "the pin counts");
+        assert_eq!(
+            reported("6.1.0-10-amd64", " 6.1.0-10-amd64 ").as_deref(),
+            Some("6.1.0-9-amd64")
+        );
+        dir.write("proxmox-boot-pin", "");
+
         assert_eq!(reported("6.1.0-9-amd64", " 6.1.0-9-amd64 6.1.0-10-amd64 "), None);
         assert_eq!(reported("6.1.0-9-amd64", " 6.1.0-9-amd64=9 6.1.0-10-amd64=9 "), None);
         assert!(

@@ -1,7 +1,7 @@
 # Prints KEY=VALUE lines: the boot id, the kernel of the next boot and its DRBD version.
 # If $1 is true, it also prints why the node needs a reboot.
 read -r running </proc/sys/kernel/osrelease || exit
-image=$(grubby --default-kernel 2>/dev/null)
+if find_pinned_kernel; then image=/boot/vmlinuz-$pinned; else image=$(grubby --default-kernel 2>/dev/null); fi
 [ -f "$image" ] || image=$(printf '%s\n' /boot/vmlinuz-[1-9]* | sort -V | tail -n 1)
 if [ -f "$image" ]; then next=${image##*/vmlinuz-}; else next=$running; fi
 echo "id=$(cat /proc/sys/kernel/random/boot_id)"

@@ -33,14 +33,24 @@ generation() {
   module=$(modinfo -k "$1" -F version drbd 2>/dev/null) || return
   case $module in 9*) echo 9 ;; *) echo 8 ;; esac
 }
-# Nothing is started where no kernel's image is newer than that of the running one. grubby tells whether somebody chose that one to stay.
-read -r running </proc/sys/kernel/osrelease; newest=/boot/vmlinuz-$running
-for image in /boot/vmlinuz-[1-9]*; do [ ! "$image" -nt "$newest" ] || newest=$image; done
-newest=${newest#/boot/vmlinuz-}
-if [ "$newest" != "$running" ] && [ "$(printf '%s\n' "$running" "$newest" | sort -V | tail -n 1)" = "$newest" ] &&
-  now=$(generation "$running") && [ "$(generation "$newest")" != "$now" ] &&
+# Sets `next` to the kernel of the next boot. Fails if that is the running one, which is usually
+# decided without starting a process.
+find_other_next_kernel() {
+  if find_pinned_kernel; then
+    next=$pinned
+    [ "$next" != "$running" ]
+    return
+  fi
+
+  next=/boot/vmlinuz-$running
+  for image in /boot/vmlinuz-[1-9]*; do [ ! "$image" -nt "$next" ] || next=$image; done
+  next=${next#/boot/vmlinuz-}
+  [ "$next" != "$running" ] && [ "$(printf '%s\n' "$running" "$next" | sort -V | tail -n 1)" = "$next" ]
+}
+read -r running </proc/sys/kernel/osrelease
+if find_other_next_kernel && now=$(generation "$running") && [ "$(generation "$next")" != "$now" ] &&
   [ "$(grubby --default-kernel 2>/dev/null)" != "/boot/vmlinuz-$running" ]; then
-  echo @next-without; echo "$newest"
+  echo @next-without; echo "$next"
 fi
 if [ $well = yes ]; then
   echo @backing; echo drbd
