@@ -66,6 +66,9 @@ pub struct SystemFacts {
     pub instance_id: String,
     pub init: InitSystem,
     pub selinux: SelinuxState,
+    /// Whether systemd uses the legacy or the hybrid cgroup hierarchy, as on Enterprise Linux 7
+    /// and 8.
+    pub uses_cgroup_v1: bool,
     /// The node's clock in seconds since 1970, to be compared with the times at which the probe was
     /// sent and answered.
     pub epoch: f64,
@@ -154,6 +157,7 @@ pub fn parse_system(output: &str) -> Result<SystemFacts, FactError> {
         instance_id,
         init,
         selinux,
+        uses_cgroup_v1: host.lines().skip(1).any(|line| line == "cgroup-v1"),
         epoch,
         memory,
         free_root,

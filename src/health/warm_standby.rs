@@ -55,6 +55,10 @@ impl ObservedWarmState {
         let agent = &facts.ha_agent;
         let not_running = || (Self::NotRunning, format!("{WARM_UNIT} does not run"));
         match &agent.warm_standby {
+            _ if facts.system.uses_cgroup_v1 => (
+                Self::Reported(WarmStandbyState::Unsupported),
+                "a warm standby needs cgroup v2".to_owned(),
+            ),
             // The warm mfsmaster ends with the unit, even while its last status is still recent.
             _ if unit.exists() && matches!(unit.active.as_str(), "inactive" | "failed") => {
                 not_running()
@@ -139,16 +143,19 @@ impl WarmStandbyView {
         use ObservedWarmState::{Reported, Unknown};
         use WarmStandbyState::{Loading, NotStandby, WaitingForMaster};
 
-        let is_load_slow = self.expected_downtime_ms >= Some(BASE_PAUSE_MS + FAST_LOAD_MS);
-        let is_wanted =
-            mode == WarmStandbyMode::Yes || (mode == WarmStandbyMode::Auto && is_load_slow);
         match self.state {
             Reported(Loading) => true,
             Reported(NotStandby | WaitingForMaster) | Unknown => {
-                is_wanted && waited < WARM_START_DELAY
+                self.is_wanted(mode) && waited < WARM_START_DELAY
             }
             _ => false,
         }
+    }
+
+    /// Returns whether the inventory's `mode` calls for a warm standby at this load time.
+    pub fn is_wanted(&self, mode: WarmStandbyMode) -> bool {
+        let is_load_slow = self.expected_downtime_ms >= Some(BASE_PAUSE_MS + FAST_LOAD_MS);
+        mode == WarmStandbyMode::Yes || (mode == WarmStandbyMode::Auto && is_load_slow)
     }
 
     /// Returns whether there is anything to tell the operator, which is not so before the service

@@ -9,6 +9,7 @@ print_instance_id() {
     set -- ${first##*") "} && echo "machine $boot ${20}"
 }
 print_instance_id 2>/dev/null
+[ ! -d /sys/fs/cgroup/systemd ] || [ -e /sys/fs/cgroup/cgroup.controllers ] || echo cgroup-v1
 if [ -e /sys/fs/selinux/class/file ]; then
   echo selinux
   printf system_u:object_r:mfsctl_module_t:s0 2>/dev/null >/sys/fs/selinux/context &&

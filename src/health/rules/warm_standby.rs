@@ -7,6 +7,10 @@ use crate::health::warm_standby::{ObservedWarmState, WarmStandbyView};
 use crate::health::{ClusterReport, Findings, Severity};
 use crate::inventory::model::WarmStandbyMode;
 
+const CGROUP_V1_REMEDY: &str = "set `ha.warm_standby: no`; or, on Enterprise Linux 8 and later, \
+                                boot both masters with systemd.unified_cgroup_hierarchy=1 and run \
+                                `mfsctl provision`";
+
 /// Reports a change that the standby could not replay, and a standby that stays cold although the
 /// inventory asks for a warm one. The latter is a warning with `ha.warm_standby: yes`, and a notice
 /// with `auto`.
@@ -24,7 +28,13 @@ pub fn check_warm_standby(report: &ClusterReport, findings: &mut Findings) {
         );
     }
 
-    let Some(fix) = remedy_if_lastingly_cold(&standby, mode) else {
+    let uses_cgroup_v1 = report.node(node).is_some_and(|view| view.facts.system.uses_cgroup_v1);
+    let remedy = if uses_cgroup_v1 {
+        standby.is_wanted(mode).then(|| CGROUP_V1_REMEDY.to_owned())
+    } else {
+        remedy_if_lastingly_cold(&standby, mode)
+    };
+    let Some(fix) = remedy else {
         return findings.add_ok(
             node,
             standby.to_string(),
@@ -124,5 +134,16 @@ mod tests {
         report.set_unit("node2", WARM_UNIT, "failed");
         assert_eq!(problems_by_mode(report.clone()), LASTINGLY_COLD);
         assert!(evaluate_health(&report)[0].fix.contains("--limit node2 --only warm-standby`"));
+    }
+
+    #[test]
+    fn cgroup_v1_is_reported_only_if_a_warm_standby_is_wanted() {
+        let mut report = healthy_report();
+        report.facts_mut("node2").system.uses_cgroup_v1 = true;
+        assert_eq!(problems_by_mode(report.clone()), NOT_PROVISIONED);
+
+        report.master_report_mut().info.inodes = 50_000_000;
+        assert_eq!(problems_by_mode(report.clone()), LASTINGLY_COLD);
+        assert!(evaluate_health(&report).iter().any(|finding| finding.fix == CGROUP_V1_REMEDY));
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! The service runs on both masters, whatever `ha.warm_standby` says. It restarts by itself when
 //! the node program, its settings or mfsmaster change, so only a new unit file needs a restart
-//! here.
+//! here. It cannot work with cgroup v1, where it is therefore not enabled.
 
 use crate::inventory::layout::high_availability::{WARM_RESTART_MARKER, WARM_UNIT, WARM_UNIT_FILE};
 use crate::step::config::file::{self, ManagedFile};
@@ -15,6 +15,10 @@ const UNIT_TEXT: &str = include_str!("../../../../playbooks/files/mfs-warm.servi
 /// Plans the step `warm-standby`, which writes the unit file, and enables and starts the unit.
 /// Refuses if the unit is masked.
 pub fn plan_warm_standby(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    if view.facts.system.uses_cgroup_v1 {
+        return Ok(plan_disabled_unit(view));
+    }
+
     daemon::refusal_if_masked(view, WARM_UNIT).map_or(Ok(()), Err)?;
     let unit = view.facts.units.get(WARM_UNIT);
     let mut actions = Vec::from_iter(file::ensure_file(
@@ -43,6 +47,19 @@ pub fn plan_warm_standby(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         );
     }
     Ok(StepOutcome::from_actions(actions, format!("{WARM_UNIT} runs and is enabled at boot")))
+}
+
+/// Plans to stop and disable a unit that an earlier run has enabled.
+fn plan_disabled_unit(view: &StepView) -> StepOutcome {
+    let unit = view.facts.units.get(WARM_UNIT);
+    let is_in_use = unit.is_enabled() || unit.is_active() || unit.active == "activating";
+    let disable = HostAction::run(
+        format!("stop and disable {WARM_UNIT}, which needs cgroup v2"),
+        daemon::disable_and_stop_command(&[WARM_UNIT]),
+    );
+
+    let actions = Vec::from_iter(is_in_use.then(|| disable.clears_marker(WARM_RESTART_MARKER)));
+    StepOutcome::from_actions(actions, "a warm standby needs cgroup v2")
 }
 
 #[cfg(test)]
@@ -127,6 +144,20 @@ mod tests {
         assert_eq!(
             titles[titles.len() - 2..],
             [format!("change {path}").as_str(), "reload systemd's unit files"]
+        );
+    }
+
+    #[test]
+    fn the_unit_is_not_enabled_with_cgroup_v1() {
+        let titles_with_cgroup_v1 = |mut world: StepFixture| {
+            world.facts_mut("node1").system.uses_cgroup_v1 = true;
+            action_titles(&world.plan("node1", plan_warm_standby)).join(", ")
+        };
+
+        assert_eq!(titles_with_cgroup_v1(StepFixture::new()), "");
+        assert_eq!(
+            titles_with_cgroup_v1(fixture_with_unit("activating")),
+            "stop and disable mfs-warm.service, which needs cgroup v2"
         );
     }
 }
