@@ -41,6 +41,8 @@ const TRIAL_INTERVAL_SECONDS: u64 = 86_400;
 /// The time until a trial that could not run is repeated.
 const RETRY_INTERVAL_SECONDS: u64 = 120;
 const TRIAL_TIMEOUT_MS: u64 = 120_000;
+/// How long further starts may search for the setting that has made a trial fail.
+const SETTING_SEARCH_TIMEOUT_MS: u64 = 30_000;
 /// The exit status of a process that got SIGKILL.
 const KILLED_STATUS: i32 = 137;
 /// The only settings that differ from the node's own. They concern the process and the location of
@@ -239,12 +241,49 @@ fn check_trial_possible(settings: &HaSettings) -> Result<(), String> {
 /// Starts mfsmaster with the node's configuration and evaluates its output. The error says why that
 /// was not possible.
 fn test_configuration(settings: &HaSettings) -> Result<ConfigTrialResult, String> {
+    let config_text = render_trial_config(settings);
+    let (output, exit_status) = start_with_config(settings, &config_text)?;
+
+    let find_cause = || find_refused_setting(settings, &config_text);
+    Ok(evaluate_trial_output(settings, &output, exit_status, find_cause))
+}
+
+/// Runs the trial's mfsmaster once with `config_text`. Returns its output, and its exit status if
+/// it exited by itself.
+fn start_with_config(
+    settings: &HaSettings,
+    config_text: &str,
+) -> Result<(String, Option<i32>), String> {
     check_trial_possible(settings)?;
-    prepare_trial_directory(settings, &render_trial_config(settings))
+    clean_up_trial(settings);
+    prepare_trial_directory(settings, config_text)
         .map_err(|_| format!("nothing can be written to {}", settings.run_dir.display()))?;
 
     let exit_status = run_trial_master(settings, &[], || ())?;
-    Ok(evaluate_trial_output(settings, &read_trial_output(&trial_directory(settings)), exit_status))
+    Ok((read_trial_output(&trial_directory(settings)), exit_status))
+}
+
+/// Returns the name of a setting in `config_text` without which mfsmaster starts. Its own messages
+/// rarely name the setting.
+fn find_refused_setting(settings: &HaSettings, config_text: &str) -> Option<String> {
+    let deadline = uptime_ms() + SETTING_SEARCH_TIMEOUT_MS;
+    let lines = Vec::from_iter(config_text.split_inclusive('\n'));
+
+    for (index, line) in lines.iter().enumerate().rev() {
+        let Some((key, _)) = line.split_once('=').filter(|(key, _)| !key.contains('#')) else {
+            continue;
+        };
+        if uptime_ms() >= deadline {
+            break;
+        }
+
+        let other_lines = [&lines[..index], &lines[index + 1..]].concat().concat();
+        let (output, _) = start_with_config(settings, &other_lines).ok()?;
+        if has_initialised(&output) {
+            return Some(key.trim().to_owned());
+        }
+    }
+    None
 }
 
 /// Returns the problems that the last recorded trial found in mfsmaster's configuration.

@@ -16,11 +16,13 @@ pub fn has_initialised(output: &str) -> bool {
 }
 
 /// Derives the verdict of a trial and the list of problems from mfsmaster's `output`. `exit_status`
-/// is `None` unless mfsmaster exited by itself.
+/// is `None` unless mfsmaster exited by itself. If the start has failed, `find_cause` is asked for
+/// the name of the responsible setting.
 pub fn evaluate_trial_output(
     settings: &HaSettings,
     output: &str,
     exit_status: Option<i32>,
+    find_cause: impl FnOnce() -> Option<String>,
 ) -> ConfigTrialResult {
     let verdict = match exit_status {
         _ if has_initialised(output) => TrialOutcome::Starts,
@@ -74,9 +76,18 @@ pub fn evaluate_trial_output(
         } else if line.starts_with("initializing ") {
             // The errors before this line did not prevent the start.
             errors.clear();
-        } else if ["error", "can't ", "wrong", "no such", "no exports", "not found", "denied"]
-            .iter()
-            .any(|word| line.contains(word))
+        } else if [
+            "error",
+            "can't ",
+            "wrong",
+            "no such",
+            "no exports",
+            "not found",
+            "denied",
+            "!!!",
+        ]
+        .iter()
+        .any(|word| line.contains(word))
         {
             errors.push(line.strip_suffix(": Success (errno=0)").unwrap_or(line));
         }
@@ -90,8 +101,9 @@ pub fn evaluate_trial_output(
         };
         let program =
             Path::new(&settings.master_bin).file_name().unwrap_or_default().to_string_lossy();
-        problems
-            .insert(0, (ConfigProblem::StartFails, format!("{program} would not start: {errors}")));
+        let cause = find_cause().map(|key| format!(" (because of the setting {key})"));
+        let message = format!("{program} would not start: {errors}{}", cause.unwrap_or_default());
+        problems.insert(0, (ConfigProblem::StartFails, message));
     }
 
     let codes = problems.iter().map(|(problem, message)| code_line(*problem, message)).collect();

@@ -130,6 +130,12 @@ fn rejected_setting_or_export_is_reported_with_its_line() {
             "",
             "mfsmaster would not start: write replication limit parse error !!!",
         ),
+        ("CHUNKS_READ_REP_LIMIT = 2,1", "", "(because of the setting CHUNKS_READ_REP_LIMIT)"),
+        (
+            "CHUNKS_SOFT_DEL_LIMIT = 0\nCHUNKS_LOOP_MIN_TIME = 60",
+            "",
+            "delete limit is zero !!! (because of the setting CHUNKS_SOFT_DEL_LIMIT)",
+        ),
         (
             "WORKING_USER = nobody-of-that-name",
             "",
