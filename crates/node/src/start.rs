@@ -3,6 +3,7 @@
 //! the option that they need.
 
 pub mod emergency;
+pub mod output;
 pub mod refused;
 pub mod release;
 pub mod trial;
@@ -362,6 +363,9 @@ pub fn exec_master(settings: &HaSettings) -> String {
         .arg(&settings.master_cfg)
         .args(needs_recovery.then_some("-a"))
         .args(["-f", "start"]);
+    if let Some(pipe) = output::open_for_master(settings) {
+        master.stderr(pipe);
+    }
     master.exec().to_string()
 }
 

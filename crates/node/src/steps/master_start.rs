@@ -15,9 +15,10 @@ use super::vip::MasterPeers;
 use super::{master_stop, master_unit};
 use crate::machine::ActivityMonitor;
 use crate::settings::{HaSettings, REFUSED_CHANGES_FILE};
+use crate::start::output::StartOutput;
 use crate::start::{refused, release};
 use crate::subprocess::ProgramError;
-use crate::{files, start, subprocess, warm};
+use crate::{files, log_message, start, subprocess, warm};
 
 const HUGE_PAGES_SETTING: &str = "kernel/mm/transparent_hugepage/enabled";
 const CANCELLED_MESSAGE: &str = "promote: no longer requested";
@@ -115,9 +116,10 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
 
             let _reading =
                 (!warm::is_standby_warm(&context.settings)).then(|| prefetch_metadata(context));
+            let mut output = StartOutput::capture(&context.settings);
             start_master_unit(context)?;
-            while wait_until_loaded(context)? == LoadOutcome::Exited {
-                prepare_start_retry(context)?;
+            while wait_until_loaded(context, &mut output)? == LoadOutcome::Exited {
+                prepare_start_retry(context, &output.take_text())?;
                 start_master_unit(context)?;
             }
         }
@@ -203,7 +205,10 @@ enum LoadOutcome {
 ///
 /// # Errors
 /// The start was cancelled, or mfsmaster made no progress for `loading_timeout`.
-fn wait_until_loaded(context: &StepContext) -> Result<LoadOutcome, String> {
+fn wait_until_loaded(
+    context: &StepContext,
+    output: &mut StartOutput,
+) -> Result<LoadOutcome, String> {
     let stopwatch = UptimeStopwatch::start();
     let mut second_timer = UptimeStopwatch::start();
     let mut activity_timer = UptimeStopwatch::start();
@@ -216,6 +221,7 @@ fn wait_until_loaded(context: &StepContext) -> Result<LoadOutcome, String> {
             return Err(CANCELLED_MESSAGE.to_owned());
         }
         stopwatch.sleep_before_next_poll();
+        output.drain();
         if !second_timer.restart_if_elapsed(1) {
             continue;
         }
@@ -246,9 +252,14 @@ fn wait_until_loaded(context: &StepContext) -> Result<LoadOutcome, String> {
     Ok(LoadOutcome::Listening)
 }
 
-/// Diagnoses an exit of mfsmaster during loading from its journal, and corrects the changelogs if
-/// that helps. Returns an error if another start would fail in the same way.
-fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
+/// Diagnoses an exit of mfsmaster during loading from its journal and the end of its standard
+/// error, and corrects the changelogs if that helps. Returns an error if another start would fail
+/// in the same way.
+fn prepare_start_retry(context: &StepContext, stderr: &str) -> Result<(), String> {
+    for line in stderr.lines().filter(|line| !line.is_empty()) {
+        log_message(&format!("mfsmaster: {line}"));
+    }
+
     if let Some(reason) = read_start_refusal(context) {
         return Err(reason);
     }
@@ -264,13 +275,15 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
         // If `journalctl` failed without output, the error says nothing about mfsmaster.
         Err(_) => String::new(),
     };
+    let master_output = format!("{journal}\n{stderr}");
 
     let (reason, can_retry) =
         subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || {
-            refused::record_failed_start(&settings, &journal)
+            refused::record_failed_start(&settings, &master_output)
         })
         .unwrap_or_default();
-    let reason = if reason.is_empty() { format!("see journalctl -u {unit}") } else { reason };
+    let reason =
+        if reason.is_empty() { format!("see journalctl -u {unit} -u mfs-ha") } else { reason };
     let reason = format!("mfsmaster stopped while loading the metadata: {reason}");
 
     if !can_retry {
