@@ -17,6 +17,7 @@ use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::PlanScope;
 use crate::report;
 use crate::step::{ClusterState, RunOptions, facts_of};
+use crate::workflow::inventory_copy::store_edited_inventory_copy;
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
 use crate::workflow::{change, outcome};
@@ -159,6 +160,7 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     // secrets.
     let hint = "the new secrets are in the inventory, and the old ones stay valid where they are \
                 in use: `mfsctl provision` finishes the change";
+    store_edited_inventory_copy(&mut operation);
     outcome::finish_convergence(&mut operation, &results, "up to date")
         .map_err(|error| error.with_hints([hint.to_owned()]))
 }

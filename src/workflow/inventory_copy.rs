@@ -3,9 +3,10 @@
 
 use remote::CommandRequest;
 
+use super::inventory_file::{load_draft, read_inventory_for_edit};
 use super::operation::Operation;
 use crate::inventory::layout::INVENTORY_COPY;
-use crate::inventory::model::NodeRole;
+use crate::inventory::model::{Cluster, NodeRole};
 
 /// Replaces the file `$1` with standard input, unless it has that content.
 const STORE_SCRIPT: &str = r#"mkdir -p "${1%/*}" && umask 077 || exit
@@ -15,7 +16,22 @@ if cmp -s "$1.new" "$1"; then rm "$1.new"; else mv "$1.new" "$1"; fi"#;
 /// Stores the copy on those of its nodes that this run is connected to. A failure is only a
 /// warning, because the cluster does not need the copy.
 pub fn store_inventory_copy(operation: &mut Operation) {
-    let cluster = operation.cluster;
+    store_copy_of(operation.cluster, operation);
+}
+
+/// Works like [`store_inventory_copy`], for a command that has edited the inventory file.
+pub fn store_edited_inventory_copy(operation: &mut Operation) {
+    let context = operation.context;
+    match read_inventory_for_edit(context).and_then(|(path, text)| load_draft(context, &path, text))
+    {
+        Ok(inventory) => store_copy_of(&inventory.cluster, operation),
+        Err(error) => operation
+            .monitor
+            .print_note(&format!("warning: the copy of the inventory is not updated: {error}")),
+    }
+}
+
+fn store_copy_of(cluster: &Cluster, operation: &mut Operation) {
     let Some(text) = cluster.source.render_without_secrets() else { return };
     let mut request = CommandRequest::new(["sh", "-c", STORE_SCRIPT, "mfsctl", INVENTORY_COPY]);
     request.stdin = text.into_bytes();

@@ -26,6 +26,7 @@ use crate::step::moosefs::tenant::{
 use crate::step::{ClusterState, RunOptions};
 use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::files;
+use crate::workflow::inventory_copy::store_inventory_copy;
 use crate::workflow::mounts::{ensure_no_renamed_tenant_directory, wait_for_mounts};
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::operation::Operation;
@@ -213,6 +214,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
         draft.write_files()?;
     }
     let results = operation.converge(job)?;
+    store_inventory_copy(&mut operation);
 
     let rows = if has_changes && run::all_succeeded(&results) {
         wait_for_mounts(&mut operation, |rows| describe_unhealthy_mounts(tenant, rows).is_empty())

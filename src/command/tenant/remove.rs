@@ -16,6 +16,7 @@ use crate::playbook::plan::{self, PlanScope};
 use crate::report;
 use crate::step::RunOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
+use crate::workflow::inventory_copy::store_edited_inventory_copy;
 use crate::workflow::mounts::wait_for_mounts;
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::operation::Operation;
@@ -176,6 +177,7 @@ fn finish_tenant_removal(
         // This rereads the inventory: the removal may take an hour, during which others may edit
         // it.
         draft::remove_tenant_from_inventory(operation.context, &args.name)?;
+        store_edited_inventory_copy(operation);
     }
 
     outcome::finish_convergence(operation, results, "already cleaned up")?;

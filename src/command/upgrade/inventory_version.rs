@@ -8,6 +8,7 @@ use crate::health::upgrade;
 use crate::inventory::model::{Cluster, VersionLine};
 use crate::inventory::version_line;
 use crate::report;
+use crate::workflow::inventory_copy::store_edited_inventory_copy;
 use crate::workflow::inventory_file;
 use crate::workflow::operation::Operation;
 
@@ -52,6 +53,7 @@ pub fn update_inventory_version(
     };
 
     inventory_file::replace_inventory(&path, &changed)?;
+    store_edited_inventory_copy(&mut operation);
     report::print_message(&format!(
         "the inventory now says `version: {new}` too; `mfsctl provision --dry-run` shows which \
          other settings differ in {new}"
