@@ -1084,6 +1084,11 @@ mod tests {
             ("drbd-next-boot", "linux-modules-extra-6.1.0-40-amd64", "dkms", |r| {
                 add_kernel_without_drbd(r).system.os.id = "ubuntu".to_owned()
             }),
+            ("drbd-next-boot", "linux-modules-6.1.0-40-amd64", "extra", |r| {
+                let os = &mut add_kernel_without_drbd(r).system.os;
+                os.id = "ubuntu".to_owned();
+                os.version = "26.04".to_owned();
+            }),
             (
                 "drbd-next-boot",
                 "`apt-get install linux-headers-6.1.0-40-amd64 && dkms ",

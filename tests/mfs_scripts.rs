@@ -363,6 +363,58 @@ fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
     }
 }
 
+#[test]
+fn a_refused_mount_names_the_setting_at_once_and_is_removed() {
+    for (reason, expected) in [
+        ("No such file or directory", "its folder /my web does not exist in MooseFS"),
+        ("Incorrect password", "Compare 'password' of this mount"),
+        ("Password is needed", "Compare 'password' of this mount"),
+        ("Permission denied", "Under 'exports' in the inventory"),
+    ] {
+        let node = NodeScriptSandbox::new();
+        fs::remove_file(node.path("bin/grep")).unwrap();
+        node.write_stub("modprobe", "#!/bin/sh\n");
+        node.write_stub("stat", "#!/bin/sh\nexit 1\n");
+        node.write_stub("umount", "#!/bin/sh\n: >\"$STATE/mounts\"\n");
+        node.write_stub(
+            "systemctl",
+            "#!/bin/sh\nprintf '%s\\n' \"mfs#m:9421/my\\\\040web $STATE/mount fuse rw\" >\"$STATE/mounts\"\n",
+        );
+        let log_line = format!("echo 'cl mfsmount[7]: mfsmaster register error: {reason}'\n");
+        node.write_stub("journalctl", &format!("#!/bin/sh\n{log_line}{log_line}"));
+
+        let script = join_scripts(&["mfs-mounted.sh", "mfs-mount.sh"])
+            .replace("[ ! -d /run/systemd/system ]", "false")
+            .replace("/proc/mounts", "\"$STATE/mounts\"");
+        let mut mount = node.command("timeout");
+        mount.args(["60", "sh", "-c", &script, "mfsctl"]).arg(node.path("mount"));
+        let output = mount.args(["mnt-mfs.mount", "3600"]).output().unwrap();
+
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(1) && stderr.contains(expected), "{stderr}");
+        assert_eq!(fs::read_to_string(node.path("mounts")).unwrap(), "");
+    }
+}
+
+#[test]
+fn a_missing_path_is_recognised_in_any_wording_of_stat() {
+    let node = NodeScriptSandbox::new();
+    let script = join_scripts(&["examine.sh"]) + "path_is -e \"$1\" || echo missing";
+    let examine = |path: &str| {
+        let output =
+            node.command("sh").args(["-c", &script, "mfsctl"]).arg(node.path(path)).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    std::os::unix::fs::symlink("loop", node.path("loop")).unwrap();
+
+    let reworded = "#!/bin/sh\nsaid=$(/usr/bin/stat \"$@\" 2>&1) || { echo \"$said (os error)\" >&2; exit 1; }\n";
+    node.write_stub("stat", reworded);
+    assert_eq!(["none", "bin/stat/none", "loop"].map(examine), ["missing\n", "missing\n", ""]);
+
+    node.write_stub("stat", "#!/bin/sh\necho 'stat: Cannot allocate memory' >&2; exit 1\n");
+    assert_eq!(examine("none"), "");
+}
+
 /// The marker tells the next run of an upgrade that no operator unmounted the file system.
 #[test]
 fn a_failed_remount_leaves_a_marker() {
@@ -641,6 +693,16 @@ fn a_module_in_another_package_is_named() {
                 && stderr.contains(&format!("install linux-modules-extra-{kernel} {later}`, then")),
             "{stderr}"
         );
+    }
+
+    for (release, package) in [("24.04", "extra-6.8"), ("25.10", "6.8"), ("26.04", "6.8")] {
+        fs::write(node.path("os-release"), format!("VERSION_ID=\"{release}\"\n")).unwrap();
+        let mut script = node.command("sh");
+        script.arg("playbooks/files/drbd-load.sh");
+        script.args([node.path("modules"), node.path("os-release")]);
+
+        let stderr = String::from_utf8(script.output().unwrap().stderr).unwrap();
+        assert!(stderr.contains(&format!(" linux-modules-{package}")), "{release}: {stderr}");
     }
 
     // The kernel of KVM images and minimal images is built without DRBD.

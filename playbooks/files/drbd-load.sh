@@ -2,8 +2,8 @@
 # installed a newer kernel, a reboot helps. If only older kernels have the module, as after a system
 # update, it does not.
 #
-# usage: drbd-load.sh [MODULES_DIRECTORY]    (default: /lib/modules)
-modules=${1:-/lib/modules}
+# usage: drbd-load.sh [MODULES_DIRECTORY [OS_RELEASE_FILE]]
+modules=${1:-/lib/modules} os_release=${2:-/etc/os-release}
 said=$(modprobe drbd 2>&1 </dev/null) && exit 0
 echo "$said" >&2
 keys="Secure Boot refuses the module: enrol the key that signed it with \`mokutil --import\` and reboot (ELRepo's key is in its package elrepo-release, under /etc/pki/elrepo; DKMS's is /var/lib/dkms/mok.pub, on Ubuntu /var/lib/shim-signed/mok/MOK.der), or switch Secure Boot off"
@@ -43,6 +43,12 @@ case $(uname -v) in
         exit 1
         ;;
     esac
+    # Since 25.10, one package has all modules.
+    release=$(sed -n 's/^VERSION_ID="\([0-9]*\)\.\([0-9]*\)"$/\1\2/p' "$os_release")
+    if [ "${release:-0}" -ge 2510 ]; then
+        echo "this kernel's modules are incomplete: \`apt-get install --reinstall linux-modules-$running\`, then run this again" >&2
+        exit 1
+    fi
     # Also suggest the metapackage, without which future kernels would lack the module too.
     later=$(dpkg-query -W 'linux-image-virtual*' 2>/dev/null | sed -n 's/^linux-image-\(virtual[^[:space:]]*\)[[:space:]]\{1,\}[0-9].*/linux-image-extra-\1/p' | tail -n 1)
     echo "Ubuntu has DRBD's module for this kernel in another package: \`apt-get install linux-modules-extra-$running ${later:-linux-modules-extra-${running##*-}}\`, then run this again" >&2

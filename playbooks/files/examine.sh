@@ -13,17 +13,22 @@ cannot_examine() {
 }
 
 # path_is TEST PATH: works like `test TEST PATH`. Only stat's message tells a shell why a path
-# cannot be examined.
+# cannot be examined. Its wording varies, so it is compared with the messages for two paths that
+# cannot exist.
 path_is() {
 	test "$1" "$2" && return
 	if stat_error=$(LC_ALL=C stat -L -- "$2" 2>&1 >/dev/null); then
 		test "$1" "$2"
 		return
 	fi
-	case $stat_error in
-	*': No such file or directory' | *': Not a directory') return 1 ;;
-	*) cannot_examine "$2 cannot be examined (${stat_error##*: })" ;;
-	esac
+
+	for missing_path in /dev/mfsctl-missing /dev/null/missing; do
+		missing_error=$(LC_ALL=C stat -L -- "$missing_path" 2>&1 >/dev/null)
+		case $missing_error in
+		*"$missing_path"*": ${stat_error##*: }") return 1 ;;
+		esac
+	done
+	cannot_examine "$2 cannot be examined (${stat_error##*: })"
 }
 
 # file_matches PATH ARGUMENT...: succeeds if PATH is a file in which `grep ARGUMENT...` finds a

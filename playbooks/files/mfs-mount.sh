@@ -47,6 +47,34 @@ stays_at() {
         }'
 }
 
+# Prints what mfsmount has logged about this mount since it was started.
+mount_log() {
+    journalctl -q --no-pager --since "@$began" -u "$unit" 2>/dev/null |
+        grep mfsmount | grep -v "can't stat my mountpoint" | tail -n 3
+}
+
+# explain_refusal LOG: names the setting for which the master refuses the mount.
+explain_refusal() {
+    case $1 in
+    *'register error: No such file or directory'* | *'register error: Not a directory'*)
+        folder=$(grep -sF " $escaped fuse" /proc/mounts | sed -n '$s,^[^/ ]*\([^ ]*\) .*,\1,p')
+        printf '%s cannot be mounted: its folder %b does not exist in MooseFS.\n' "$path" "$folder"
+        echo "Correct 'folder' of this mount in the inventory, or create that directory through a mount of its parent."
+        ;;
+    *'register error: '*[Pp]assword*)
+        echo "$path cannot be mounted: the master refuses its password. Compare 'password' of this mount with that of its export."
+        ;;
+    # Only clients too old for erasure coding get this error (mfsmaster/matoclserv.c).
+    *'register error: Operation not permitted'*)
+        echo "$path does not answer: the master refuses clients older than MooseFS 4.26, as its file system has erasure coding."
+        echo "Upgrade moosefs-client here. Or write RESTRICT_INCOMPATIBLE_CLIENT_VERSIONS: 0 under moosefs.master in the inventory" \
+            "and run 'mfsctl provision': then this client can read all but the files with erasure coding."
+        ;;
+    *) echo "$path cannot be mounted: the master refuses it. Under 'exports' in the inventory, does an export allow this client?" ;;
+    esac
+}
+
+was_mounted=$(! mounted || echo yes)
 if [ -n "$mark" ] && mounted; then
     mkdir -p "${mark%/*}" && : >"$mark" || exit 1
 fi
@@ -62,23 +90,27 @@ if mounted && { hangs || [ -n "$(stays_at)" ] || ! umount "$path"; }; then
 fi
 mkdir -p "$path"
 [ -c /dev/fuse ] || modprobe fuse
-mount_it || exit 1
 began=$(date +%s)
+mount_it || exit 1
+deadline=$(($(date +%s) + limit))
+
 # statfs succeeds even if the master refuses the client. Only access to the content fails.
 until answers && df "$path" 2>/dev/null; do
-    if [ $(($(date +%s) - began)) -ge "$limit" ]; then
-        said=$(journalctl -q --no-pager --since=-2min 2>/dev/null | grep mfsmount | grep -v "can't stat my mountpoint" | tail -n 3)
-        case $said in
-        # Only clients too old for erasure coding get this error (mfsmaster/matoclserv.c).
-        *'register error: Operation not permitted'*)
-            echo "$path does not answer: the master refuses clients older than MooseFS 4.26, as its file system has erasure coding." >&2
-            echo "Upgrade moosefs-client here. Or write RESTRICT_INCOMPATIBLE_CLIENT_VERSIONS: 0 under moosefs.master in the inventory" \
-                "and run 'mfsctl provision': then this client can read all but the files with erasure coding." >&2
-            ;;
-        *) echo "$path is mounted but does not answer: does the master run, and does an export allow this client?" >&2 ;;
-        esac
-        echo "$said" >&2
-        exit 1
+    log=$(mount_log)
+    # mfsmount tries again every few seconds. One refusal may still be due to the old exports.
+    refusals=$(printf '%s\n' "$log" | grep -c 'register error: ')
+    if [ "$refusals" -lt 2 ] && [ "$(date +%s)" -lt "$deadline" ]; then
+        sleep 1
+        continue
     fi
-    sleep 1
+
+    if [ "$refusals" -gt 0 ]; then
+        explain_refusal "$log" >&2
+        # A refused mount would block every program that lists the file systems.
+        [ -n "$was_mounted" ] || umount -l -c "$path"
+    else
+        echo "$path is mounted but does not answer: does the master run, and does an export allow this client?" >&2
+    fi
+    printf '%s\n' "$log" >&2
+    exit 1
 done

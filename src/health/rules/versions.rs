@@ -76,7 +76,10 @@ fn missing_drbd_module_fix(kernel: &str, facts: &HostFacts) -> String {
             )
         }
         Some(PackageFamily::Apt) if os.id == "ubuntu" => {
-            format!("`apt-get install linux-modules-extra-{kernel}` on the node, before it reboots")
+            // Since 25.10, one package has all modules.
+            let has_extra_package = os.version.as_str() < "25.10";
+            let package = if has_extra_package { "linux-modules-extra" } else { "linux-modules" };
+            format!("`apt-get install {package}-{kernel}` on the node, before it reboots")
         }
         Some(PackageFamily::Apt) | None => pair::DRBD_NEXT_BOOT.fix.to_owned(),
         Some(PackageFamily::Yum | PackageFamily::Dnf) => UPDATE_KMOD_FIX.to_owned(),

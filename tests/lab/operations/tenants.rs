@@ -36,6 +36,18 @@ pub const COMMAND_SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["client", "mount", "--yes"], 180).assert_exit(0);
         w.sh("cl", "grep -x kept /mnt/mfs/kept");
     }),
+    ("a_missing_folder_is_named_at_once", |w| {
+        let with_site = "mounts: [/mnt/mfs, {path: /mnt/site, folder: /web}]";
+        w.edit_inventory("mounts: [/mnt/mfs]", with_site);
+        let run = w.mfsctl(&["provision", "--yes"], 300).assert_exit(4);
+        println!("  refused after {:.0} s", run.elapsed.as_secs_f64());
+        run.assert_output(&["its folder /web does not exist"]);
+        w.sh("cl", "! grep /mnt/site /proc/mounts");
+
+        w.sh("cl", "mkdir /mnt/mfs/web && echo found >/mnt/mfs/web/index");
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0);
+        w.sh("cl", "grep -x found /mnt/site/index");
+    }),
     ("a_tenant_is_added_and_removed", |w| {
         w.mfsctl(&["tenant", "add", "t1", "--client", "cl", "--yes"], 300).assert_exit(0);
         w.sh("cl", "echo mine >/mnt/t1/file && grep -x mine /mnt/mfs/t1/file");

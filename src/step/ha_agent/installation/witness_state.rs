@@ -19,11 +19,12 @@ const LAST_GENERATION_WITHOUT_VOTE_FILE: u32 = 46;
 /// Creates the file `$1` durably with the line `$2`, in a directory that only root can enter. An
 /// existing file is kept, even if it appears meanwhile, because `ln` never replaces one.
 ///
-/// `dd` flushes its standard output, which may be a directory. `sync FILE` would wait for every
-/// file system before coreutils 8.24.
+/// `dd` flushes its standard output, which may be a directory. Without `notrunc`, the `dd` of the
+/// Rust coreutils would try to truncate it. `sync FILE` would wait for every file system before
+/// coreutils 8.24.
 const CREATE_VOTE_SCRIPT: &str = r#"umask 077
 directory=${1%/*} draft=$1.mfsctl-new
-flush() { dd if=/dev/null conv=fsync 1<"$1" 2>/dev/null || { echo "$1 cannot be written to the disk" >&2; return 1; }; }
+flush() { dd if=/dev/null conv=notrunc,fsync 1<"$1" 2>/dev/null || { echo "$1 cannot be written to the disk" >&2; return 1; }; }
 mkdir -p -- "$directory" && chmod 0700 -- "$directory" && rm -f -- "$draft" || exit
 printf '%s\n' "$2" >"$draft" && flush "$draft" || exit
 ln -T -- "$draft" "$1" || [ -e "$1" ] || exit
