@@ -24,9 +24,8 @@ pub fn rollback_remedy(node: &str) -> String {
     format!(
         "do not bring DRBD up on that node: the HA agent resyncs {node} in full, starting within \
          about a minute once the other master serves. If no resync starts, this copy cannot be \
-         shown to be older, or both masters were rolled back. To discard this copy, on {node} run \
-         `mfs-ha rollback discard I-ACCEPT-THE-LOSS`, or use `mfsctl node rebuild {node}`, which \
-         saves it first. If no master serves, `mfsctl restore-meta` uses the best of all copies"
+         shown to be older, or both masters were rolled back. While the other master serves, \
+         `mfsctl node rebuild {node}` saves this copy and replaces it. If no master serves, `mfsctl restore-meta` uses the best of all copies"
     )
 }
 

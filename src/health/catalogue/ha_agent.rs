@@ -60,9 +60,9 @@ super::entries! {
          a warning that clears when both masters are in sync.",
         "Do not bring DRBD up on this master. The HA agent starts a full resync of NODE within \
          about a minute once the other master serves. If no resync starts, this copy is not \
-         provably older, or both masters were rolled back. In that case, `mfs-ha rollback discard \
-         I-ACCEPT-THE-LOSS` on NODE discards this copy. To use it instead, follow `mfsctl docs \
-         snapshot image`.";
+         provably older, or both masters were rolled back. While the other master serves, `mfsctl \
+         node rebuild NODE` saves this copy and replaces it. If no master serves, `mfsctl \
+         restore-meta` uses the best of all copies.";
     CHECKPOINTS_FAILING: Warning "checkpoints-failing", "a master's checkpoints are failing",
         "If this master is restored from a snapshot, the rollback may not be detected or repaired \
          automatically.",
