@@ -269,7 +269,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
             TIMEOUT_SECS,
         )
         .assert_exit(0);
-        apply_remedy(w, "master-rolled-back");
+        w.sh(&pair.active, "mfs-ha rollback discard I-ACCEPT-THE-LOSS");
         pair.wait_until_settled(w);
         assert_eq!(active_master(w), pair.standby);
         assert_recovered_to_snapshot(w, &pair);

@@ -348,6 +348,12 @@ fn run_remedy_command(w: &LabWorld, host: &str, command: &str) {
     for part in command.split(" && ") {
         let argv = shlex::split(part).unwrap();
         let argv: Vec<&str> = argv[1..].iter().map(String::as_str).collect();
+        if let ["node", "rebuild", node] = argv[..] {
+            // On a terminal, the operator would type the node's name.
+            w.mfsctl(&["node", "rebuild", node, "--erase", node, "--yes"], 900).assert_exit(0);
+            continue;
+        }
+
         let first_run = w.mfsctl(&argv, 900);
         let needs_confirmation =
             first_run.code == Some(3) && first_run.stderr.contains("no terminal to ask on");
