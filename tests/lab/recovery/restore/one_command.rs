@@ -10,13 +10,20 @@ use super::{
     verify_files, wait_until_in_sync, write_files,
 };
 use crate::LabScenario;
-use crate::failover::disk_snapshot::{DATA_DISK, DiskSnapshot};
+use crate::chaos::client::{RecorderRun, install_recorder};
+use crate::failover::disk_snapshot::{DATA_DISK, DiskSnapshot, SYSTEM_DISK};
 use crate::harness::{LabWorld, MfsctlRun, wait_for_exit};
 use crate::monitoring::remedies::apply_remedy;
+use crate::server::WebhookServer;
 
 const MASTERS: [&str; 2] = ["m1", "m2"];
 const VOLUME: &str = "/dev/vgdrbr/mfs";
 const STOP_STANDBY: &str = "systemctl stop keepalived mfs-ha-agent mfs-ha && drbdadm down mfs";
+/// Replaces the inventory's `vip`, and adds what `adopt` could not recover. c1 keeps the backups.
+const OPTIONAL_SECTIONS: &str = r#"vip: {address: 172.16.23.47, command: "echo rollback-token >/dev/null"}
+notify: {webhook: "http://172.16.23.254:2580/rollback-hook"}
+jobs: {backup: {schedule: daily, nodes: [c1]}, verify: monthly}
+"#;
 
 /// Starts a cluster that has a metalogger besides those of the masters.
 pub const SETUP: &[LabScenario] = &[("a_cluster_with_a_separate_metalogger", |w| {
@@ -32,6 +39,11 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["node", "rebuild", &active, "--force", "--erase", &active], 300)
             .assert_exit(3)
             .assert_output(&["is the active master"]);
+
+        // After a boot, each HA agent tests mfsmaster's configuration at the lowest priority.
+        for master in MASTERS {
+            w.wait_until(master, "grep -w starts /run/mfs-ha/tried", 300);
+        }
         w.mfsctl(&["node", "rebuild", peer_of(&active), "--yes"], 300).assert_nothing_to_do();
     }),
     ("standby_has_invalid_drbd_metadata", |w| {
@@ -39,7 +51,11 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
         let last_mib = format!("$(($(blockdev --getsize64 {VOLUME}) / 1048576 - 1))");
         w.sh(standby, &format!("{STOP_STANDBY} && dd if=/dev/zero of={VOLUME} bs=1M seek={last_mib} count=1 conv=fsync"));
 
+        install_recorder(w, &["cl"], "", &[]);
+        let busy_client = RecorderRun::start_with_load(w, "cl", "cl", "rebuild".into(), 16);
+
         recover_as_status_says(w, "volume-needs-rebuild", &["--erase"]);
+        busy_client.finish_and_assert_no_loss("rebuild with 16 more writers");
         w.sh(standby, "ls /var/lib/mfsctl-restore/*/volume-erased/metadata.mfs.back");
     }),
     ("standby_has_another_size", |w| {
@@ -59,24 +75,31 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
         recover_as_status_says(w, "volume-needs-rebuild", &[]);
     }),
     ("interrupted_rebuild_of_a_rolled_back_standby_continues", |w| {
-        let standby = peer_of(&active_master(w));
-        w.sh(
-            standby,
-            &format!("{STOP_STANDBY} && touch /var/lib/mfs-ha/rolled-back /run/mfs-ha/rolled-back"),
-        );
-        let rebuild = ["node", "rebuild", standby, "--erase", standby, "--yes"];
-        w.mfsctl(&["status"], 120).assert_output(&[&format!("mfsctl node rebuild {standby}")]);
+        let restored = roll_back_lone_master_and_force_a_failover(w);
 
-        kill_when(w, &rebuild, standby, &format!("[ ! -e {VOLUME} ]"));
-        w.mfsctl(&rebuild, RESTORE_TIMEOUT_SECS).assert_exit(0);
+        let (command, _) =
+            complete_confirmations(w, &command_of_finding(w, "master-rolled-back"), false);
+        let command = Vec::from_iter(command.iter().map(String::as_str));
+        assert_eq!(command, ["node", "rebuild", &restored, "--yes", "--erase", &restored]);
+
+        kill_when(w, &command, &restored, &format!("[ ! -e {VOLUME} ]"));
+        w.mfsctl(&command, RESTORE_TIMEOUT_SECS).assert_exit(0);
         assert_recovered(w);
+        w.sh(
+            &restored,
+            "grep -q only-in-snapshot /var/lib/mfsctl-restore/*/volume-erased/changelog*",
+        );
     }),
     ("rebuilt_standby_takes_over", |w| {
         w.mfsctl(&["switchover", "--yes"], 600).assert_exit(0);
         assert_recovered(w);
     }),
     ("lost_inventory_is_recovered_whole", |w| {
+        let _alerts = WebhookServer::start_on(w.listen_at_gateway(2580), &["200 OK\r\n\r\nok"]);
+        w.edit_inventory("vip: 172.16.23.47\n", OPTIONAL_SECTIONS);
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+        w.mfsctl(&["tenant", "add", "shop", "--no-password", "--yes"], 600).assert_exit(0);
+
         let home = w.state_dir().join("new-control-node");
         let path = home.join("inventory.yaml").display().to_string();
         let mfsctl = |args: &[&str]| {
@@ -85,16 +108,24 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
         };
 
         mfsctl(&["inventory", "recover", "172.16.23.42"]).assert_output(&["secrets again", "drbd"]);
+        let from_master = std::fs::read_to_string(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+
+        mfsctl(&["inventory", "recover", "172.16.23.43"])
+            .assert_output(&["vip command", "webhook"]);
         let copy = std::fs::read_to_string(&path).unwrap();
+        assert!(copy == from_master && copy.contains("shop"), "{copy}\n{from_master}");
         assert!(!copy.contains("rollback-"), "a secret is in the copy:\n{copy}");
 
         let secrets = [
-            (" secret:", "drbd-secret"),
-            (" auth:", "auth-code"),
-            (" witness_secret:", "witness-secret"),
+            (" secret:", "rollback-drbd-secret"),
+            (" auth:", "rollback-auth-code"),
+            (" witness_secret:", "rollback-witness-secret"),
+            (" command:", "echo rollback-token >/dev/null"),
+            (" webhook:", "http://172.16.23.254:2580/rollback-hook"),
         ];
         let enter_secret = |line: &str| match secrets.iter().find(|(key, _)| line.contains(key)) {
-            Some((key, value)) => format!(" {key} rollback-{value}\n"),
+            Some((key, value)) => format!(" {key} {value}\n"),
             None => format!("{line}\n"),
         };
         std::fs::write(&path, String::from_iter(copy.lines().map(enter_secret))).unwrap();
@@ -180,6 +211,28 @@ pub const VOLUME_SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
+/// Restores the active master from a snapshot that it has taken while it served alone, so that its
+/// disk is not provably older than its peer's. Makes the peer serve, and returns the restored master.
+fn roll_back_lone_master_and_force_a_failover(w: &LabWorld) -> String {
+    wait_until_in_sync(w, 300);
+    let restored = active_master(w);
+    let peer = peer_of(&restored);
+    w.lab().cut_power(peer).unwrap();
+
+    w.wait_until("cl", "timeout 15 mkdir -p /mnt/mfs/only-in-snapshot", 120);
+    let snapshot = DiskSnapshot::take(w, &restored, &[SYSTEM_DISK, DATA_DISK]);
+    let write_past_a_checkpoint = "for n in $(seq 50); do mkdir /mnt/mfs/later$n; sleep 1; done";
+    assert_eq!(w.try_sh("cl", write_past_a_checkpoint, 180).0, 0);
+
+    snapshot.restore(w);
+    w.lab().boot(peer).unwrap();
+    w.wait_until(&restored, "test -e /var/lib/mfs-ha/rolled-back", 120);
+    w.wait_until(peer, "drbd | grep cs:WFConnection", 120);
+
+    w.mfsctl(&["failover", "--force", "--to", peer, "--dead", &restored], 300).assert_exit(0);
+    restored
+}
+
 /// Writes a set of files, and gives the metaloggers time to learn of it.
 fn write_and_replicate(w: &LabWorld, set: &str) {
     wait_until_in_sync(w, 300);
@@ -220,7 +273,7 @@ fn command_in_status(w: &LabWorld, is_wanted: impl Fn(&serde_json::Value) -> boo
 
 /// Adds `--yes` to `command`, and then each confirmation that mfsctl asks for. Returns the complete
 /// arguments, and the last run if it `may_finish`. Otherwise it stops after one confirmation.
-fn complete_confirmations(
+pub(super) fn complete_confirmations(
     w: &LabWorld,
     command: &str,
     may_finish: bool,
