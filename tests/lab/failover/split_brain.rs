@@ -230,7 +230,7 @@ fn start_and_write_common_files(w: &mut LabWorld) {
     ]);
 }
 
-fn cut_replication_link(w: &mut LabWorld) {
+pub fn cut_replication_link(w: &mut LabWorld) {
     make_active(w, "m1");
     w.lab().disconnect("m1", &["m2"]).unwrap();
     w.wait_until("m1", "test -e /var/lib/mfs-ha/holding", 60);
@@ -242,7 +242,7 @@ fn cut_replication_link(w: &mut LabWorld) {
         .assert_output(&["no split brain", "nothing was changed"]);
 }
 
-fn write_on_both_sides(w: &mut LabWorld) {
+pub fn write_on_both_sides(w: &mut LabWorld) {
     w.sh("cl", "for i in $(seq 20); do echo one$i >/mnt/mfs/one$i; done; sync");
     w.lab().disconnect("m1", &[]).unwrap();
     w.sh("m2", "mfs-ha seize THE-PEER-IS-DEAD");

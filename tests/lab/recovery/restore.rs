@@ -4,6 +4,7 @@
 pub mod damage;
 mod interruptions;
 pub mod lost_disk;
+pub mod manual;
 pub mod one_command;
 pub mod rebuilt;
 pub mod sources;
