@@ -11,7 +11,7 @@ use crate::operations::{
     chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, job_commands, reboot,
     returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
-use crate::platforms::{lived_in, routed_vip, selinux, servers};
+use crate::platforms::{cgroup_v1, lived_in, routed_vip, selinux, servers, ubuntu_tools};
 use crate::provisioning::{
     adopt, bad_environment, cluster_removal, config_trial, convert, interrupted, inventory_changes,
     readme, reference, renamed_nodes,
@@ -158,6 +158,11 @@ pub const GROUPS: &[ScenarioGroup] = &[
         inventory!("rollback"),
         &[restore::one_command::SETUP, restore::one_command::VOLUME_SCENARIOS],
     ),
+    ScenarioGroup::new(
+        "manual-procedures",
+        inventory!("rollback"),
+        &[START, restore::manual::SCENARIOS],
+    ),
     ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS])
         .timed(),
     ScenarioGroup::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),
@@ -239,4 +244,18 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("selinux", inventory!("servers"), &[selinux::SCENARIOS]),
     ScenarioGroup::new("bonds-and-updates", inventory!("servers"), &[servers::SCENARIOS]),
     ScenarioGroup::new("routed-vip", inventory!("servers"), &[routed_vip::SCENARIOS]),
+    ScenarioGroup::new("cgroup-v1", inventory!("servers"), &[cgroup_v1::SCENARIOS]),
+    ScenarioGroup::new(
+        "ubuntu-tools",
+        inventory!("servers"),
+        &[ubuntu_tools::SETUP, ubuntu_tools::SCENARIOS],
+    )
+    .variant("forky"),
+    ScenarioGroup::new(
+        "ubuntu-tools-adopt",
+        inventory!("adopt"),
+        &[ubuntu_tools::SETUP, adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS],
+    )
+    .variant("trixie")
+    .timed(),
 ];

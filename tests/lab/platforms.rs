@@ -1,6 +1,8 @@
 //! Tests on machines and networks that differ from a fresh Debian installation.
 
+pub mod cgroup_v1;
 pub mod lived_in;
 pub mod routed_vip;
 pub mod selinux;
 pub mod servers;
+pub mod ubuntu_tools;

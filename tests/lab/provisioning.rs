@@ -11,4 +11,4 @@ pub mod inventory_changes;
 pub mod readme;
 pub mod reference;
 pub mod renamed_nodes;
-mod unmanaged;
+pub mod unmanaged;
