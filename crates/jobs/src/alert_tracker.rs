@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::calendar::DAY;
 use crate::problems::{DataHealthProblem, ProblemKind};
-use crate::schedule::DAY;
 
 /// The timer starts a check every 15 seconds.
 const CHECKS_PER_MINUTE: u32 = 4;

@@ -5,6 +5,7 @@
 //! alerts use the rules in [`problems`].
 
 mod alert_tracker;
+pub mod calendar;
 mod config;
 mod pause;
 pub mod problems;
@@ -18,7 +19,7 @@ pub use config::{BackupTask, ClusterMember, Job, JobRunner, JobTask, JobsConfig}
 pub use pause::ExpiryPause;
 pub use record::{CLOCK_TOLERANCE_SECONDS, JobRecord, JobResult};
 pub use retention::{CopyTime, Retention};
-pub use schedule::Schedule;
+pub use schedule::{DEFAULT_MINUTE, DEFAULT_TIME, DEFAULT_WEEKDAY, Schedule};
 pub use state::JobsState;
 
 /// The file with the [`JobsConfig`].

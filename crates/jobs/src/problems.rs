@@ -6,10 +6,10 @@ use moosefs::protocol::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::calendar::DAY;
 use crate::config::{Job, JobTask};
 use crate::pause::ExpiryPause;
 use crate::record::JobRecord;
-use crate::schedule::DAY;
 
 /// The subject of problems that concern the whole cluster instead of one node.
 pub const CLUSTER: &str = "cluster";

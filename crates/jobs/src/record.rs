@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::schedule::HOUR;
+use crate::calendar::HOUR;
 
 /// The delay before the first retry. It doubles with each further attempt, up to an hour.
 const FIRST_RETRY_SECONDS: i64 = 10;

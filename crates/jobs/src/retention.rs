@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
+use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
-use crate::schedule::{DAY, FIRST_MONDAY, HOUR, WEEK};
+use crate::calendar::{DAY, FIRST_MONDAY, HOUR, WEEK};
 
 /// The offsets of the westernmost and the easternmost time zone.
 const MIN_UTC_OFFSET: i64 = -12 * HOUR;
 const MAX_UTC_OFFSET: i64 = 14 * HOUR;
 
-/// For how many hours, days and weeks the last copy is kept. Periods without a copy do not count,
-/// so an outage deletes nothing.
+/// For how many hours, days, weeks, months and years the last copy is kept. Periods without a copy
+/// do not count, so an outage deletes nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// The number of newest copies that are kept whatever their times are.
@@ -19,7 +21,19 @@ pub struct Retention {
     pub hourly: usize,
     pub daily: usize,
     pub weekly: usize,
+    /// Omitted if zero, like `yearly`, so that the files of released nodes stay the same.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub monthly: usize,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub yearly: usize,
 }
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
+/// Returns a number that all times of one hour, day, week, month or year share.
+type PeriodOf = fn(CopyTime) -> i64;
 
 /// When a backup or snapshot was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +54,28 @@ impl CopyTime {
     /// Describes a local time that any zone may have written.
     pub fn without_zone(local: i64, assumed_utc_offset: i64) -> Self {
         Self { utc: local - assumed_utc_offset, local, has_zone: false }
+    }
+
+    /// Counts in UTC, because a local hour repeats when daylight saving time ends.
+    fn hour(self) -> i64 {
+        self.utc.div_euclid(HOUR)
+    }
+
+    fn day(self) -> i64 {
+        self.local.div_euclid(DAY)
+    }
+
+    fn week(self) -> i64 {
+        (self.local - FIRST_MONDAY).div_euclid(WEEK)
+    }
+
+    fn month(self) -> i64 {
+        let date = Offset::UTC.to_datetime(Timestamp::from_second(self.local).unwrap_or_default());
+        i64::from(date.year()) * 12 + i64::from(date.month() - 1)
+    }
+
+    fn year(self) -> i64 {
+        self.month().div_euclid(12)
     }
 
     fn earliest(self) -> i64 {
@@ -76,10 +112,21 @@ impl Retention {
         kept
     }
 
+    /// Returns how many periods of each length are kept, the shortest first.
+    fn periods(self) -> [(usize, PeriodOf); 5] {
+        [
+            (self.hourly, CopyTime::hour),
+            (self.daily, CopyTime::day),
+            (self.weekly, CopyTime::week),
+            (self.monthly, CopyTime::month),
+            (self.yearly, CopyTime::year),
+        ]
+    }
+
     /// Returns how many consecutive copies this retention is meant to keep.
     fn newest_count(self) -> usize {
         let of_shortest_period =
-            [self.hourly, self.daily, self.weekly].into_iter().find(|count| *count > 0);
+            self.periods().into_iter().map(|(count, _)| count).find(|count| *count > 0);
         of_shortest_period.unwrap_or(1).max(self.last)
     }
 
@@ -88,15 +135,10 @@ impl Retention {
         let mut kept: BTreeSet<K> =
             copies.iter().rev().take(self.last.max(1)).map(|(key, _)| *key).collect();
 
-        for (count, period) in [(self.hourly, HOUR), (self.daily, DAY), (self.weekly, WEEK)] {
-            // A local hour repeats when daylight saving time ends.
-            let period_of = |time: &CopyTime| {
-                (if period == HOUR { time.utc } else { time.local } - FIRST_MONDAY)
-                    .div_euclid(period)
-            };
+        for (count, period_of) in self.periods() {
             let mut periods = BTreeSet::new();
             let last_of_each_period =
-                copies.iter().rev().filter(|(_, time)| periods.insert(period_of(time)));
+                copies.iter().rev().filter(|(_, time)| periods.insert(period_of(*time)));
             kept.extend(last_of_each_period.take(count).map(|(key, _)| *key));
         }
         kept
@@ -122,10 +164,32 @@ mod tests {
 
     #[test]
     fn the_last_copy_of_each_period_survives_repeated_pruning() {
-        let retention = Retention { last: 0, hourly: 2, daily: 3, weekly: 3 };
+        let retention = Retention { hourly: 2, daily: 3, weekly: 3, ..Retention::default() };
         assert_eq!(
             remaining(retention, 0..=610),
             [2 * 168 - 1, 3 * 168 - 1, 24 * 24 - 1, 25 * 24 - 1, 609, 610]
+        );
+    }
+
+    #[test]
+    fn months_and_years_follow_the_local_calendar() {
+        let offset = Offset::constant(8);
+        let retention = Retention { monthly: 3, yearly: 3, ..Retention::default() };
+        let days = jiff::civil::date(2025, 6, 1).series(jiff::Span::new().days(1));
+
+        let mut kept = BTreeSet::new();
+        for today in days.take_while(|day| *day <= jiff::civil::date(2028, 3, 10)) {
+            let with_time = |day: jiff::civil::Date| {
+                let utc = offset.to_timestamp(day.at(2, 40, 0, 0)).unwrap().as_second();
+                (day, CopyTime::exact(utc, 8 * HOUR))
+            };
+            let copies: Vec<_> = kept.into_iter().chain([today]).map(with_time).collect();
+            kept = retention.select(&copies);
+        }
+
+        assert_eq!(
+            kept.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            ["2026-12-31", "2027-12-31", "2028-01-31", "2028-02-29", "2028-03-10"]
         );
     }
 

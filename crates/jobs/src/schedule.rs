@@ -7,21 +7,19 @@ use jiff::tz::Offset;
 use jiff::{Timestamp, ToSpan};
 use serde::{Deserialize, Serialize};
 
-const MINUTE: i64 = 60;
-pub const HOUR: i64 = 60 * MINUTE;
-pub const DAY: i64 = 24 * HOUR;
-pub const WEEK: i64 = 7 * DAY;
-/// The beginning of the first Monday of 1970.
-pub const FIRST_MONDAY: i64 = 4 * DAY;
+use crate::calendar::{Calendar, DAY, FIRST_MONDAY, HOUR, MINUTE, WEEK, WEEKDAYS, parse_weekday};
+
 /// Jobs avoid the full hour, at which mfsmaster saves its metadata.
-const DEFAULT_MINUTE: i64 = 20 * MINUTE;
-const DEFAULT_TIME: i64 = 2 * HOUR + 40 * MINUTE;
-const WEEKDAYS: [&str; 7] =
-    ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+pub const DEFAULT_MINUTE: i64 = 20 * MINUTE;
+pub const DEFAULT_TIME: i64 = 2 * HOUR + 40 * MINUTE;
+/// Sunday.
+pub const DEFAULT_WEEKDAY: u8 = 6;
 const EXAMPLES: &str = "write `hourly`, `every 6h`, `daily 02:30`, `weekly sun 02:30` or `monthly \
                         15 02:30`";
 
 /// The recurring local times at which a job becomes due. Intervals and times of day are in seconds.
+///
+/// Its text is what the nodes read. mfsctl converts all other notations to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Schedule {
@@ -40,12 +38,15 @@ pub enum Schedule {
         day: i8,
         time: i64,
     },
+    /// Times that no other variant can express.
+    Calendar(Calendar),
 }
 
 impl Schedule {
     pub const EVERY_MINUTE: Self = Self::Every { interval: MINUTE };
     pub const HOURLY: Self = Self::Every { interval: HOUR };
-    pub const WEEKLY: Self = Self::Weekly { weekday: 6, time: DEFAULT_TIME };
+    pub const WEEKLY: Self = Self::Weekly { weekday: DEFAULT_WEEKDAY, time: DEFAULT_TIME };
+    pub const MONTHLY: Self = Self::Monthly { day: 1, time: DEFAULT_TIME };
 
     /// Returns the longest time between two runs, in seconds.
     pub fn period(self) -> i64 {
@@ -54,6 +55,7 @@ impl Schedule {
             Self::Daily { .. } => DAY,
             Self::Weekly { .. } => WEEK,
             Self::Monthly { .. } => 31 * DAY,
+            Self::Calendar(calendar) => calendar.longest_gap(),
         }
     }
 
@@ -78,8 +80,28 @@ impl Schedule {
                     - (local - time).rem_euclid(DAY)
                     - i64::from(date.day() + borrowed_days - day) * DAY;
             }
+            Self::Calendar(calendar) => {
+                return calendar.latest_match(local).map_or(0, |time| time - utc_offset);
+            }
         };
         now - (local - first).rem_euclid(self.period())
+    }
+
+    /// Returns the most runs that fall within `seconds`, or `None` if there are more than `limit`.
+    pub fn most_runs_within(self, seconds: i64, limit: usize) -> Option<usize> {
+        /// The beginning of 2100. Any time would do that has enough runs before it.
+        const SAMPLE_END: i64 = 4_102_444_800;
+
+        let earlier_run = |time: &i64| Some(self.latest_due_time(time - 1, 0));
+        let runs: Vec<i64> = std::iter::successors(earlier_run(&SAMPLE_END), earlier_run)
+            .take_while(|time| *time > 0)
+            .take(2 * limit + 1)
+            .collect();
+
+        let count_from = |(index, last): (usize, &i64)| {
+            runs[index..].partition_point(|time| last - time < seconds)
+        };
+        runs.iter().enumerate().map(count_from).max().filter(|count| *count <= limit)
     }
 }
 
@@ -90,6 +112,10 @@ impl FromStr for Schedule {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.to_ascii_lowercase();
         let mut words: Vec<&str> = text.split_whitespace().collect();
+        if let Some(calendar) = Calendar::parse(&words) {
+            return Ok(Self::Calendar(calendar));
+        }
+
         match words[..] {
             ["hourly"] => return Ok(Self::HOURLY),
             ["every", interval] => {
@@ -105,13 +131,9 @@ impl FromStr for Schedule {
         let time = time.ok_or("use a time from 00:00 to 23:59, as in `daily 02:30`")?;
         match words[..] {
             ["daily"] => Ok(Self::Daily { time }),
-            ["weekly"] => Ok(Self::Weekly { weekday: 6, time }),
+            ["weekly"] => Ok(Self::Weekly { weekday: DEFAULT_WEEKDAY, time }),
             ["weekly", day] => {
-                let (weekday, _) = (0..)
-                    .zip(WEEKDAYS)
-                    .find(|(_, name)| day.len() >= 3 && name.starts_with(day))
-                    .ok_or(EXAMPLES)?;
-                Ok(Self::Weekly { weekday, time })
+                Ok(Self::Weekly { weekday: parse_weekday(day).ok_or(EXAMPLES)?, time })
             }
             ["monthly"] => Ok(Self::Monthly { day: 1, time }),
             ["monthly", day] => match day.parse() {
@@ -152,6 +174,7 @@ impl fmt::Display for Schedule {
                 write!(f, "weekly {:.3} {}", WEEKDAYS[usize::from(weekday)], clock(time))
             }
             Self::Monthly { day, time } => write!(f, "monthly {day} {}", clock(time)),
+            Self::Calendar(calendar) => calendar.fmt(f),
         }
     }
 }
@@ -189,6 +212,13 @@ mod tests {
             ("monthly", "2027-01-01T02:39", "2026-12-01T02:40"),
             ("monthly", "2027-01-01T02:40", "2027-01-01T02:40"),
             ("monthly 28 23:59", "2028-03-28T12:00", "2028-02-28T23:59"),
+            ("*-*-* *:00,15", "2027-01-01T00:14", "2027-01-01T00:00"),
+            ("*-*-* 02,14:30", "2027-01-01T02:29", "2026-12-31T14:30"),
+            ("*-*-* 02,14:30", "2027-01-01T02:30", "2027-01-01T02:30"),
+            ("mon,fri *-*-* 22:00", "2027-01-01T21:00", "2026-12-28T22:00"),
+            ("*-01,07-01 02:40", "2027-01-01T02:00", "2026-07-01T02:40"),
+            ("sun *-*-01,02,03,04,05,06,07 01:00", "2027-01-01T02:00", "2026-12-06T01:00"),
+            ("fri *-02-13 00:00", "2037-01-01T00:00", "2032-02-13T00:00"),
         ] {
             let schedule: Schedule = text.parse().unwrap();
             assert_eq!(
@@ -197,6 +227,36 @@ mod tests {
                 "{text} at {now}"
             );
             assert_eq!(schedule.to_string().parse(), Ok(schedule));
+        }
+    }
+
+    #[test]
+    fn the_period_of_a_calendar_is_its_longest_gap() {
+        for (text, expected) in [
+            ("*-*-* *:00", HOUR),
+            ("*-*-* 01,22:00", 21 * HOUR),
+            ("*-*-* 09,17:00", 16 * HOUR),
+            ("mon,tue,wed,thu,fri *-*-* 22:00", 3 * DAY),
+            ("sun *-*-01,02,03,04,05,06,07 01:00", 5 * WEEK),
+            ("*-01-01 00:00", 366 * DAY),
+        ] {
+            assert_eq!(text.parse::<Schedule>().unwrap().period(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_runs_within_a_duration_are_counted_at_their_densest() {
+        for (text, seconds, expected) in [
+            ("hourly", WEEK, Some(168)),
+            ("daily", WEEK, Some(7)),
+            ("weekly", DAY, Some(1)),
+            ("monthly", 365 * DAY, Some(12)),
+            ("mon,tue,wed,thu,fri *-*-* 22:00", 3 * DAY, Some(3)),
+            ("mon,tue,wed,thu,fri *-*-* 22:00", 2 * WEEK, Some(10)),
+            ("every 1m", DAY, None),
+        ] {
+            let schedule: Schedule = text.parse().unwrap();
+            assert_eq!(schedule.most_runs_within(seconds, 1000), expected, "{text}");
         }
     }
 
@@ -213,6 +273,8 @@ mod tests {
             "hourly 00:10",
             "weekly t",
             "monthly 31",
+            "*-02-30 00:00",
+            "*-*-* 24:00",
         ] {
             let advice = text.parse::<Schedule>().unwrap_err();
             assert!(

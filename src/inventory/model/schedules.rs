@@ -9,6 +9,8 @@ pub const DEFAULT_JOBS_PORT: u16 = 9480;
 const MAX_KEPT_COPIES: i64 = 1000;
 /// Leaves room for the suffix of a snapshot's name within MooseFS's limit of 255 bytes.
 const MAX_SNAPSHOT_NAME_BYTES: usize = 230;
+const DEFAULT_BACKUP_RETENTION: Retention =
+    Retention { last: 0, hourly: 24, daily: 7, weekly: 4, monthly: 0, yearly: 0 };
 const RETENTION_EXAMPLE: &str = "write for example `keep: {hourly: 24, daily: 7, weekly: 4}`";
 
 /// The jobs that the nodes run by themselves.
@@ -157,7 +159,7 @@ impl BackupSchedule {
             directory: directory.unwrap_or_else(|| "/var/backups/mfs".to_owned()),
             directory_at: f.position_of("directory"),
             schedule: schedule.unwrap_or(Schedule::HOURLY),
-            keep: keep.unwrap_or(Retention { last: 0, hourly: 24, daily: 7, weekly: 4 }),
+            keep: keep.unwrap_or(DEFAULT_BACKUP_RETENTION),
             after,
             test_restore: test_restore.unwrap_or(Some(Schedule::WEEKLY)),
         }
@@ -261,6 +263,14 @@ fn read_retention(f: &mut FieldReader<'_, '_>) -> Option<Retention> {
         weekly: read(
             "weekly",
             "number of weekly backups or snapshots to keep (the last of each week)",
+        ),
+        monthly: read(
+            "monthly",
+            "number of monthly backups or snapshots to keep (the last of each month)",
+        ),
+        yearly: read(
+            "yearly",
+            "number of yearly backups or snapshots to keep (the last of each year)",
         ),
     };
 
