@@ -106,20 +106,25 @@ pub fn network_contains(net: &str, address: Ipv4Addr) -> bool {
     parse_network_range(net).is_some_and(|(from, to)| (from..=to).contains(&u32::from(address)))
 }
 
-/// Returns the export through which a master can make and remove snapshots, preferably one without
-/// a password. It must admit both `addresses` from which the master may connect: its own and the
-/// virtual IP.
-pub fn find_snapshot_export(
+/// Returns the exports through which a master can make and remove snapshots, one for each of the
+/// `addresses` from which it may connect: its own and the virtual IP. One export for both is
+/// preferred, and then one without a password.
+pub fn find_snapshot_exports(
     exports: &[ExportRule],
     addresses: [Ipv4Addr; 2],
-) -> Option<&ExportRule> {
-    let is_suitable = |export: &&ExportRule| {
-        export.path == "/"
-            && matches!(
-                export.rights(),
-                SessionRights { write: true, root: true, delete: true, .. }
-            )
-            && addresses.iter().all(|address| network_contains(&export.network, *address))
+) -> Option<[&ExportRule; 2]> {
+    let find_for = |sources: &[Ipv4Addr]| {
+        let is_suitable = |export: &&ExportRule| {
+            let SessionRights { write, root, delete, .. } = export.rights();
+            let admits_all =
+                sources.iter().all(|source| network_contains(&export.network, *source));
+            export.path == "/" && write && root && delete && admits_all
+        };
+        exports.iter().filter(is_suitable).min_by_key(|export| export.password.is_some())
     };
-    exports.iter().filter(is_suitable).min_by_key(|export| export.password.is_some())
+
+    match find_for(&addresses) {
+        Some(export) => Some([export; 2]),
+        None => Some([find_for(&addresses[..1])?, find_for(&addresses[1..])?]),
+    }
 }

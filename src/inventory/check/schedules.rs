@@ -7,7 +7,7 @@ use super::NodesByName;
 use super::nodes::check_node_references;
 use crate::inventory::diagnostic::DiagnosticCollector;
 use crate::inventory::document::InventoryDocument;
-use crate::inventory::export::find_snapshot_export;
+use crate::inventory::export::find_snapshot_exports;
 use crate::inventory::merge::{self, MergedNode};
 use crate::inventory::model::{BackupSchedule, NodeRole, SnapshotSchedule, relative_path};
 
@@ -139,11 +139,10 @@ fn check_snapshots(
         .iter()
         .filter(|node| node.has_role(NodeRole::Master))
         .filter_map(|node| node.written.address.as_ref());
-    if masters
-        .any(|address| find_snapshot_export(&exports, [address.value, vip.value.address]).is_none())
-    {
-        let advice = "add an export whose network has both masters and the virtual IP: {network: \
-                      …, path: /, options: [rw, maproot=0], password: …}";
+    let vip = vip.value.address;
+    if masters.any(|master| find_snapshot_exports(&exports, [master.value, vip]).is_none()) {
+        let advice = "export / with the options rw and maproot=0 to both masters and the virtual \
+                      IP, in one entry or in several";
         diagnostics.error(
             first.at,
             "no export allows the masters to create and remove snapshots",
@@ -202,6 +201,24 @@ mod tests {
                 "verify monthly 1 02:40"
             ]
         );
+    }
+
+    #[test]
+    fn separate_exports_may_admit_the_masters_and_the_virtual_ip() {
+        let with_exports = |networks: &[&str]| {
+            let exports = networks.iter().map(|network| {
+                format!("{{network: {network}, path: /, options: [rw, maproot=0]}}")
+            });
+            parse(&format!(
+                "{{snapshots: [{{path: /a, schedule: daily, keep: 2}}]}}\nexports: [{}]",
+                exports.collect::<Vec<_>>().join(", ")
+            ))
+        };
+
+        assert!(with_exports(&["10.0.0.1-10.0.0.2", "10.0.0.9"]).is_ok());
+        assert!(with_exports(&["10.0.0.1", "10.0.0.2", "10.0.0.9"]).is_ok());
+        assert!(with_exports(&["10.0.0.1-10.0.0.2"]).is_err());
+        assert!(with_exports(&["10.0.0.1", "10.0.0.9"]).is_err());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::fact::HostFacts;
 use crate::fact::ha_agent::master_client_port;
-use crate::inventory::export::find_snapshot_export;
+use crate::inventory::export::find_snapshot_exports;
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::layout::moosefs::port_for_metaloggers;
 use crate::inventory::layout::scheduler as layout;
@@ -97,7 +97,9 @@ fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     let config = build_config(view);
     let mut config_file =
         ManagedFile::new(layout::CONFIG_FILE, format!("{:#}\n", json!(config))).with_mode(0o600);
-    for secret in config.after_backup_secret.iter().chain(&config.export_password) {
+    let secrets =
+        [&config.after_backup_secret, &config.export_password, &config.vip_export_password];
+    for secret in secrets.into_iter().flatten() {
         config_file = config_file.with_secret(&Secret::new(json!(secret).to_string()));
     }
 
@@ -161,10 +163,13 @@ fn build_config(view: &StepView) -> JobsConfig {
 
     let makes_snapshots =
         is_master && cluster.jobs.as_ref().is_some_and(|jobs| !jobs.snapshots.is_empty());
-    let export = find_snapshot_export(&cluster.exports, [view.node.address, cluster.vip.address])
-        .filter(|_| makes_snapshots);
-    let backup = cluster.backup_schedule().filter(|_| cluster.stores_backups(view.node));
     let expose = |secret: &Option<Secret>| secret.as_ref().map(|secret| secret.expose().to_owned());
+    let [export_password, vip_export_password] =
+        find_snapshot_exports(&cluster.exports, [view.node.address, cluster.vip.address])
+            .filter(|_| makes_snapshots)
+            .map_or([None, None], |exports| exports.map(|export| expose(&export.password)));
+
+    let backup = cluster.backup_schedule().filter(|_| cluster.stores_backups(view.node));
     JobsConfig {
         comment: "Written by mfsctl. Change the inventory and run `mfsctl provision`.".to_owned(),
         cluster: cluster.name.clone(),
@@ -178,7 +183,9 @@ fn build_config(view: &StepView) -> JobsConfig {
         removed_nodes,
         jobs,
         after_backup_secret: backup.and_then(|backup| expose(&backup.after)),
-        export_password: export.and_then(|export| expose(&export.password)),
+        vip_export_password: vip_export_password
+            .filter(|password| Some(password) != export_password.as_ref()),
+        export_password,
     }
 }
 
@@ -239,6 +246,7 @@ fn removal_actions(view: &StepView) -> Vec<HostAction> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inventory::model::ExportRule;
     use crate::step::moosefs::departure::{DepartureRequest, apply_request_to_facts};
     use crate::step::testing::{StepFixture, action_titles, reference_cluster_with_jobs};
 
@@ -300,5 +308,53 @@ mod tests {
         assert!(!involves_node(world.facts_mut("node1"), "node3"));
         world.state.remove("node3");
         assert!(matches!(world.plan("node1", plan_jobs), StepOutcome::Unchanged(_)));
+    }
+
+    #[test]
+    fn released_settings_give_the_released_configuration() {
+        let world = StepFixture::for_cluster(reference_cluster_with_jobs(
+            "{backup: {nodes: [node3], schedule: daily 2:00, test_restore: never}}",
+        ));
+        let config = json!(build_config(&world.view("node3")));
+        assert_eq!(config["jobs"][0]["schedule"], "daily 02:00");
+        assert_eq!(
+            config["jobs"][0]["task"]["backup"]["keep"].to_string(),
+            r#"{"last":0,"hourly":24,"daily":7,"weekly":4}"#
+        );
+        assert_eq!(config.get("vip_export_password"), None);
+    }
+
+    /// A released node program would ignore `monthly`, and remove the monthly backups.
+    #[test]
+    fn no_configuration_is_written_before_the_program_is_current() {
+        let mut world = StepFixture::for_cluster(reference_cluster_with_jobs(
+            "{backup: {keep: {daily: 7, monthly: 12}}}",
+        ));
+        for (node, first_action) in [
+            ("node1", "check the version of the node program".to_owned()),
+            ("node3", format!("change {HA_PROGRAM}")),
+        ] {
+            world.facts_mut(node).node_program.version = Some("released".to_owned());
+            assert_eq!(action_titles(&world.plan(node, plan_jobs))[0], first_action);
+        }
+    }
+
+    #[test]
+    fn each_source_address_gets_the_password_of_its_export() {
+        let mut cluster =
+            reference_cluster_with_jobs("{snapshots: [{path: /a, schedule: daily, keep: 1}]}");
+        let addresses = [cluster.node("node1").unwrap().address, cluster.vip.address];
+        cluster.exports = Vec::from(addresses.map(|address| ExportRule {
+            network: address.to_string(),
+            path: "/".to_owned(),
+            options: vec!["rw".to_owned(), "maproot=0".to_owned()],
+            password: Some(Secret::new(format!("for-{address}"))),
+        }));
+
+        let config = build_config(&StepFixture::for_cluster(cluster).view("node1"));
+        for address in addresses {
+            let expected = format!("for-{address}");
+            assert_eq!(config.export_password_for(address.into()), Some(expected.as_str()));
+        }
     }
 }

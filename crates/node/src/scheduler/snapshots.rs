@@ -53,12 +53,9 @@ pub fn make_snapshot(
     query_is_expiry_paused(context)?;
 
     let stream = context.connect_to_master(context.config.client_port)?;
-    let mut session = FileSystemSession::open(
-        stream,
-        SessionKind::Root,
-        ADMIN_SESSION_NAME,
-        context.config.export_password.as_deref(),
-    )?;
+    let password = context.config.export_password_for(stream.local_addr()?.ip());
+    let mut session =
+        FileSystemSession::open(stream, SessionKind::Root, ADMIN_SESSION_NAME, password)?;
     let created = SnapshotSeries::open(context, &mut session, path).and_then(|mut series| {
         if context.is_scheduled_run()? {
             series.create_and_prune(job, keep)

@@ -49,6 +49,7 @@ fn configure_jobs(
         jobs: jobs.iter().map(job).collect(),
         after_backup_secret: None,
         export_password: None,
+        vip_export_password: None,
     };
 
     edit(&mut config);
