@@ -36,7 +36,7 @@ pub mod starter;
 pub mod stored_secret;
 pub mod suggest;
 mod tree;
-pub mod unit;
+pub mod value;
 pub mod version_line;
 pub mod workstation;
 

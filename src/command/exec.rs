@@ -6,9 +6,10 @@ use std::time::Duration;
 use remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
 use serde_json::json;
 
+use crate::cli::value_args::duration_parser;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::inventory::unit;
+use crate::inventory::value::duration::{DurationRule, MILLISECOND};
 use crate::report;
 use crate::report::format::sanitize_lines;
 use crate::workflow::nodes;
@@ -40,7 +41,7 @@ pub struct ExecArgs {
     #[arg(value_name = "HOSTS")]
     pub nodes: Option<String>,
     /// Timeout on each node
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration_parser(TIMEOUT))]
     pub timeout: Duration,
     /// Send the same standard input to the command on every node
     #[arg(long)]
@@ -50,12 +51,9 @@ pub struct ExecArgs {
     pub command: Vec<String>,
 }
 
-/// Parses the value of `--timeout`, which must be a non-zero duration such as `30s` or `5m`.
-fn parse_timeout(text: &str) -> std::result::Result<Duration, String> {
-    unit::parse_duration(text)
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| "write 30s, 5m or 1h".to_owned())
-}
+/// The values of `--timeout`.
+const TIMEOUT: DurationRule =
+    DurationRule::between(MILLISECOND, Duration::from_secs(u32::MAX as u64));
 
 /// The output of the command on one node, or the reason why it did not run to completion.
 type ExecResult = std::result::Result<CommandOutput, RemoteError>;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use collector::MetricsCollector;
 
+use crate::cli::value_args::seconds_parser;
 use crate::context::CommandContext;
 use crate::engine::interrupt::InterruptFlag;
 use crate::error::{Error, Result};
@@ -17,7 +18,7 @@ use crate::report;
 
 /// Serve the cluster's metrics over HTTP, for Prometheus
 ///
-/// Collects data from all nodes every --interval seconds in the background, over
+/// Collects data from all nodes at every --interval in the background, over
 /// persistent connections. GET /metrics returns the latest data, with its age as a
 /// metric. GET /healthz returns 200 while the data is fresh, otherwise 503. Changes
 /// nothing.
@@ -36,14 +37,14 @@ pub struct ExporterArgs {
     /// Address and port to listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9426")]
     pub listen: SocketAddr,
-    /// Seconds from the start of one collection to the next
+    /// Time from the start of one collection to the next, in seconds or with a unit
     #[arg(
         long,
-        value_name = "S",
+        value_name = "TIME",
         default_value_t = 60,
-        value_parser = clap::value_parser!(u32).range(5..=3600)
+        value_parser = seconds_parser(5, 3600)
     )]
-    pub interval: u32,
+    pub interval: u16,
 }
 
 /// Runs `mfsctl exporter`: collects metrics in the background and serves them over HTTP until a

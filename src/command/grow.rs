@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::cli::ChangeOptions;
+use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
@@ -15,7 +16,7 @@ use crate::fact::volume_sizes::{self, VolumeSizes};
 use crate::fact::{HostFacts, block, capability};
 use crate::health::preflight::PreflightCheck;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::inventory::unit;
+use crate::inventory::value::size::SizeRule;
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::report;
@@ -193,10 +194,8 @@ fn parse_grow_request(cluster: &Cluster, args: &GrowArgs) -> Result<GrowRequest>
     let masters: Vec<&Node> = cluster.nodes_with_role(NodeRole::Master).collect();
     let all = args.size.as_deref() == Some("all");
     let size = args.size.as_deref().filter(|_| !all).map(|text| {
-        unit::parse_size(text).ok_or_else(|| {
-            Error::input(format!("--size {text}: not a size"))
-                .hint("write it as 40GiB or 500M, or `all`")
-        })
+        accept_argument("--size", text, |text| SizeRule::POSITIVE.parse(text))
+            .map_err(|error| error.hint("or `all`, for all free space"))
     });
     let mut disks = BTreeMap::new();
 

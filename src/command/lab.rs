@@ -12,8 +12,12 @@ use std::time::{Duration, Instant};
 use clap::Subcommand;
 use lab::{self, DebianSuite, Lab, LabDirs, LabError, MASTER_MEMORY_MIB};
 
+use crate::cli::value_args::{duration_parser, print_warning};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
+use crate::inventory::value::ValueError;
+use crate::inventory::value::duration::DurationRule;
+use crate::inventory::value::size::SizeRule;
 use crate::report::{self, table};
 
 /// The help heading of the options that all subcommands of `lab` share.
@@ -72,9 +76,9 @@ struct LabUpArgs {
     /// Add an empty disk (512 MiB) to a node, for tests
     #[arg(long, value_name = "NODE:DEVICE")]
     spare: Vec<String>,
-    /// Memory of each master; a million files need 350 MiB more
-    #[arg(long, value_name = "MIB", default_value_t = MASTER_MEMORY_MIB)]
-    #[arg(value_parser = clap::value_parser!(u32).range(i64::from(MASTER_MEMORY_MIB)..=65_536))]
+    /// Memory of each master, in MiB or with a unit; a million files need 350 MiB more
+    #[arg(long, value_name = "SIZE", default_value_t = MASTER_MEMORY_MIB)]
+    #[arg(value_parser = parse_memory_mib)]
     master_memory: u32,
     /// Debian release of the nodes, with its MooseFS, keepalived, systemd and OpenSSH [default:
     /// bookworm, or the existing lab's]
@@ -101,6 +105,24 @@ struct LabUpArgs {
     /// Boot with SELinux enforcing this policy: a tar archive of etc/selinux and var/lib/selinux
     #[arg(long, value_name = "FILE")]
     selinux_policy: Option<PathBuf>,
+}
+
+/// The durations of the lab's options.
+const SECONDS: DurationRule =
+    DurationRule::between(Duration::ZERO, Duration::from_secs(u32::MAX as u64)).in_seconds();
+
+/// Parses the memory of a master in MiB, which is also the unit of a plain number.
+fn parse_memory_mib(text: &str) -> std::result::Result<u32, ValueError> {
+    let rule = SizeRule { smallest: u64::from(MASTER_MEMORY_MIB) << 20, largest: 64 << 30 };
+    let text = text.parse::<u32>().map_or_else(|_| text.to_owned(), |mib| format!("{mib}MiB"));
+    let bytes = print_warning(rule.parse(&text)?);
+    Ok((bytes >> 20).try_into().unwrap_or(u32::MAX))
+}
+
+/// Parses a duration with an optional sign, and returns it in seconds.
+fn parse_clock_shift(text: &str) -> std::result::Result<i64, ValueError> {
+    let (sign, duration) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    Ok(sign * i64::from(SECONDS.parse_seconds(duration)?.value))
 }
 
 /// Accepts the name of a Debian package.
@@ -141,9 +163,10 @@ enum LabCommand {
         /// User, as with ssh
         #[arg(long, default_value = "root")]
         user: String,
-        /// Timeout in seconds
-        #[arg(long, default_value_t = 60, value_name = "SECONDS")]
-        timeout: u64,
+        /// Timeout, in seconds or with a unit
+        #[arg(long, default_value = "60", value_name = "TIME")]
+        #[arg(value_parser = duration_parser(SECONDS))]
+        timeout: Duration,
         /// Command and its arguments
         #[arg(required = true, trailing_var_arg = true)]
         command: Vec<String>,
@@ -203,7 +226,7 @@ enum LabCommand {
         /// Node
         node: String,
         /// Offset, e.g. +90s, -2m, +1h
-        #[arg(value_parser = lab::parse_clock_shift, allow_hyphen_values = true)]
+        #[arg(value_parser = parse_clock_shift, allow_hyphen_values = true)]
         shift: i64,
     },
     /// Build a signed rpm repository of empty stand-in packages, to try the yum and dnf family with
@@ -267,12 +290,7 @@ pub fn run_lab(context: &CommandContext, args: LabArgs) -> Result<()> {
         }
         LabCommand::Exec { node, user, timeout, command } => {
             let argv: Vec<&str> = command.iter().map(String::as_str).collect();
-            forward_exit_code(open()?.ssh_interactive(
-                &user,
-                &node,
-                &argv,
-                Some(Duration::from_secs(timeout)),
-            )?)
+            forward_exit_code(open()?.ssh_interactive(&user, &node, &argv, Some(timeout))?)
         }
         LabCommand::Crash { nodes } => {
             apply_to_nodes(&open()?, &nodes, "power cut", |lab, node| {
@@ -546,5 +564,23 @@ mod tests {
             "{}",
             usage("twin")
         );
+    }
+
+    #[test]
+    fn clock_shifts_are_parsed_and_invalid_ones_rejected() {
+        for (text, seconds) in
+            [("+90s", 90), ("-2m", -120), ("+1h", 3600), ("5", 5), ("-1d", -86_400)]
+        {
+            assert_eq!(parse_clock_shift(text), Ok(seconds), "{text}");
+        }
+        for bad in ["", "s", "+s", "--5s", "9223372036854775807d", "é"] {
+            assert!(parse_clock_shift(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn memory_without_a_unit_is_in_mib() {
+        assert_eq!(["2048", "2GiB", "2G"].map(parse_memory_mib), [Ok(2048), Ok(2048), Ok(2048)]);
+        assert!(parse_memory_mib("512").is_err());
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use moosefs::protocol::{ChunkserverInfo, MaintenanceMode};
 use serde_json::{Value, json};
 
-use crate::cli::time_args::parse_duration_arg;
+use crate::cli::value_args::parse_duration_arg;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;

@@ -2,6 +2,7 @@
 //! [`run_quota`].
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use moosefs::protocol::files::{
     FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE,
@@ -9,18 +10,20 @@ use moosefs::protocol::files::{
 use moosefs::protocol::{DirectoryQuota, InodeLocation};
 use serde_json::json;
 
+use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
-use crate::error::{Error, Result, quote_if_needed};
+use crate::error::{Error, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::inventory::model::Cluster;
-use crate::inventory::unit;
+use crate::inventory::value::duration::{DurationRule, LONG_TERM};
+use crate::inventory::value::size::SizeRule;
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_path};
 
-/// Longest grace period, 24855 days. The master adds it to the current time in 32 bits, so a longer
-/// one overflows and expires at once.
-const MAX_GRACE_SECONDS: u32 = i32::MAX as u32;
+/// The values of `--grace`. The master adds it to the current time in 32 bits, so more than 24855
+/// days would overflow and expire at once.
+const GRACE: DurationRule = LONG_TERM.at_most(Duration::from_secs(i32::MAX as u64));
 
 /// Limit the size and file count of directories (quotas)
 ///
@@ -194,12 +197,9 @@ fn print_quotas(context: &CommandContext, cluster_name: &str, quotas: &[(Vec<u8>
 /// Runs `mfsctl quota set`: parses the given limits and sets them on each directory. Limits that
 /// are not given stay unchanged.
 fn run_quota_set(context: &CommandContext, args: &QuotaSetArgs) -> Result<()> {
-    let size = |flag: &str, text: &Option<String>| match text {
-        None => Ok(None),
-        Some(text) => unit::parse_size(text).map(Some).ok_or_else(|| {
-            Error::input(format!("{flag} {}: not a size", quote_if_needed(text)))
-                .hint("write 500GiB, 20TiB or bytes")
-        }),
+    let size = |flag: &str, text: &Option<String>| {
+        let parse = |text| accept_argument(flag, text, |text| SizeRule::POSITIVE.parse(text));
+        text.as_deref().map(parse).transpose()
     };
     let limits =
         |[length, chunks, copies]: [(&str, &Option<String>); 3], inodes| -> Result<QuotaLimits> {
@@ -221,18 +221,9 @@ fn run_quota_set(context: &CommandContext, args: &QuotaSetArgs) -> Result<()> {
         ("--soft-real-size", &args.soft_real_size),
     ];
     let soft = limits(soft_flags, args.soft_inodes)?;
-    let time = |text: &String| match unit::parse_trashtime(text) {
-        Some(seconds) if seconds <= MAX_GRACE_SECONDS => Ok(seconds),
-        Some(_) => Err(Error::input(format!(
-            "--grace {}: too long, the master would treat it as expired",
-            quote_if_needed(text)
-        ))
-        .hint("the longest grace period is 24855d")),
-        None => Err(Error::input(format!("--grace {}: not a time", quote_if_needed(text)))
-            .hint("write 36h, 7d or 2w")),
-    };
+    let parse_grace = |text| accept_argument("--grace", text, |text| GRACE.parse_seconds(text));
+    let grace = args.grace.as_deref().map(parse_grace).transpose()?;
 
-    let grace = args.grace.as_ref().map(time).transpose()?;
     if (hard, soft, grace) == (QuotaLimits::default(), QuotaLimits::default(), None) {
         return Err(Error::input("no limit is given")
             .hint("add --size 500GiB, or another limit from mfsctl quota set --help"));

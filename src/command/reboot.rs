@@ -15,7 +15,7 @@ use rolling::RollingReboot;
 use serde_json::json;
 
 use crate::cli::ChangeOptions;
-use crate::cli::time_args::parse_duration_arg;
+use crate::cli::value_args::parse_duration_arg;
 use crate::context::CommandContext;
 use crate::engine::run::HostResults;
 use crate::error::{Error, ErrorKind, Result};

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use indexmap::{IndexMap, IndexSet};
 
 use crate::cli::OutputFormat;
+use crate::cli::value_args::seconds_parser;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
@@ -55,13 +56,13 @@ pub struct StatusArgs {
     /// Print one line with performance data, and exit like a monitoring plugin
     #[arg(long, conflicts_with_all = ["exit_zero", "to"])]
     pub check: bool,
-    /// Show a live dashboard that is refreshed at this interval [default: 3]
+    /// Show a live dashboard that is refreshed at this interval [default: 3s]
     #[arg(
         long,
-        value_name = "SECONDS",
+        value_name = "TIME",
         num_args = 0..=1,
         default_missing_value = "3",
-        value_parser = clap::value_parser!(u16).range(1..=3600),
+        value_parser = seconds_parser(1, 3600),
         conflicts_with_all = ["exit_zero", "check", "to"]
     )]
     pub watch: Option<u16>,

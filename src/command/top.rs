@@ -9,6 +9,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
 
+use crate::cli::value_args::seconds_parser;
 use crate::context::CommandContext;
 use crate::error::Result;
 use crate::report::{self, table, top};
@@ -41,12 +42,12 @@ pub struct TopArgs {
     /// Print one report and exit
     #[arg(long)]
     pub once: bool,
-    /// Seconds between refreshes
+    /// Time between refreshes, in seconds or with a unit
     #[arg(
         long,
-        value_name = "SECONDS",
+        value_name = "TIME",
         default_value_t = 3,
-        value_parser = clap::value_parser!(u16).range(1..=60)
+        value_parser = seconds_parser(1, 60)
     )]
     pub interval: u16,
     /// With --once: sort by this column in the tables that have it

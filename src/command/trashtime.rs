@@ -3,11 +3,12 @@
 
 use moosefs::protocol::files::{FileSystemSession, SetMode};
 
+use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
-use crate::error::{Error, Result, quote_if_needed};
+use crate::error::Result;
 use crate::files::access::RequiredAccess;
 use crate::files::path::display_path;
-use crate::inventory::unit;
+use crate::inventory::value::duration::{LONG_TERM, MAX_TRASHTIME};
 use crate::report;
 use crate::workflow::file_settings::{self, PathTargetArgs};
 use crate::workflow::files;
@@ -56,7 +57,7 @@ enum TrashtimeCommand {
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 struct TrashtimeSetArgs {
-    /// 0, 3600, 36h, 7d, 2w
+    /// A duration such as 36h or 7d, or a number of seconds
     #[arg(value_name = "TIME")]
     time: String,
     #[command(flatten)]
@@ -88,26 +89,8 @@ fn format_trash_time(seconds: &u32) -> (serde_json::Value, String) {
 /// Runs `mfsctl trashtime set`: validates the time and sets it on the given paths, or only raises
 /// it with `--only-raise`.
 fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Result<()> {
-    let seconds = unit::parse_trashtime(&args.time).ok_or_else(|| {
-        Error::input(format!("{}: not a trash time", quote_if_needed(&args.time)))
-            .hint("write 36h, 7d or 2w")
-    })?;
-    if seconds > unit::MAX_TRASHTIME_SECS {
-        return Err(Error::input(format!(
-            "{}: the longest trash time is 2730d",
-            quote_if_needed(&args.time)
-        )));
-    }
-    if unit::is_missing_time_unit(&args.time) {
-        let time = &args.time;
-        report::print_message(&format!(
-            "warning: {time} has no unit: it is {time} seconds, and deleted files stay for an \
-             hour; for days run this again with {time}d"
-        ));
-    }
-    if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&args.time) {
-        report::print_message(&format!("warning: {warning}; {advice}"));
-    }
+    let rule = LONG_TERM.at_most(MAX_TRASHTIME);
+    let seconds = accept_argument("trash time", &args.time, |text| rule.parse_seconds(text))?;
 
     let paths = files::parse_paths(&args.targets.paths)?;
     let cluster = context.load_cluster()?;

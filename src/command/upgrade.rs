@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use state::{RoleUpgrade, UpgradeState};
 
-use crate::cli::time_args::parse_duration_arg;
+use crate::cli::value_args::parse_duration_arg;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::release::{self, ReleaseFacts};

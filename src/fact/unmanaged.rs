@@ -1013,7 +1013,7 @@ mod tests {
             .replace("on-io-error detach;", "on-io-error detach;\n resync-rate 40M;");
         let (_, cluster, remarks) =
             draft_and_load(&runbook_cluster_with_file(5, "/etc/drbd.d/global_common.conf", &text));
-        assert_eq!(cluster.drbd.resync_rate, "40M");
+        assert_eq!(cluster.drbd.resync_rate.to_string(), "40M");
         assert!(
             !remarks_of_severity(&remarks, RemarkSeverity::Change)
                 .iter()

@@ -4,14 +4,14 @@
 use super::daemon::MooseFsDaemon;
 use super::diagnostic::{DiagnosticCollector, Located, SourcePosition};
 use super::fields::{self, FieldReader};
-use super::keys::{SectionSchema, ValueShape};
+use super::keys::SectionSchema;
 use super::model::{
     DrbdConfig, ExportRule, JobSchedules, KeepalivedConfig, NodeGroup, NodeSshConfig, NotifyConfig,
     RawHaConfig, RawMasterStorage, RawMooseFsConfig, RawNode, RawTenant, RepositoryConfig,
     SettingsLayer, TopologyEntry, VirtualIp,
 };
 use super::reader::ValueReader;
-use super::tree::{YamlNode, YamlValue};
+use super::tree::YamlNode;
 use super::{LoadEnvironment, rule};
 
 /// The typed content of an inventory, before group and cluster settings are merged into the nodes.
@@ -111,7 +111,7 @@ impl InventoryDocument {
             .section("repositories", RepositoryConfig::read);
         let firewall = f
             .key("firewall", "whether ports are opened in the nodes' firewalls; default true")
-            .read_with(yes_or_no_shape(), read_yes_or_no);
+            .bool();
         let exports = f
             .key(
                 "exports",
@@ -219,20 +219,6 @@ impl InventoryDocument {
             "whether data is on disk before a write is acknowledged, which slows writes down; \
              default no",
         )
-        .read_with(yes_or_no_shape(), read_yes_or_no)
-    }
-}
-
-fn yes_or_no_shape() -> ValueShape {
-    ValueShape::AnyOf(vec![ValueShape::Bool, ValueShape::OneOf(&["yes", "no"])])
-}
-
-/// Reads a boolean that may also be written as `yes` or `no`.
-fn read_yes_or_no(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<bool> {
-    match &tree.kind {
-        YamlValue::Scalar { text, plain: true } if text == "no" || text == "yes" => {
-            Some(text == "yes")
-        }
-        _ => reader.read_bool(tree, label),
+        .bool()
     }
 }

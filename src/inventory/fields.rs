@@ -18,12 +18,13 @@ use remote::ConnectionTarget;
 use super::diagnostic::{Located, SourcePosition};
 use super::keys::{FieldSchema, SectionSchema, ValueShape};
 use super::native_line;
-use super::reader::{ExpectedValue, ValueReader, missing_colon_hint};
+use super::reader::{ExpectedValue, ValueReader, as_yes_or_no, missing_colon_hint};
 use super::rule::{self, ValidationResult};
 use super::secret::Secret;
 use super::stored_secret::SecretKind;
 use super::suggest::format_word_list;
 use super::tree::{self, YamlNode, YamlValue};
+use super::value::duration::DurationRule;
 
 /// Reads the keys of one mapping and records which keys were declared.
 pub struct FieldReader<'r, 'a> {
@@ -369,14 +370,29 @@ impl<'a> KeyReader<'_, '_, 'a> {
         self.int(1, 65535)
     }
 
-    /// Reads `true` or `false`.
+    /// Reads a word for yes or no.
     pub fn bool(self) -> Option<bool> {
         self.read_with(ValueShape::Bool, ValueReader::read_bool)
     }
 
-    /// Reads a positive duration of at most one hour.
-    pub fn duration(self) -> Option<Duration> {
-        self.read_with(ValueShape::Duration, ValueReader::read_duration)
+    /// Reads a word for yes or no, or `auto`, for which it returns `None`.
+    pub fn bool_or_auto(self) -> Option<bool> {
+        let shape = ValueShape::AnyOf(vec![ValueShape::OneOf(&["auto"]), ValueShape::Bool]);
+        self.read_with(shape, |reader, tree, label| {
+            let value = as_yes_or_no(tree);
+            if value.is_none() {
+                reader.read_choice(tree, label, &["auto", "yes", "no"]);
+            }
+            value
+        })
+    }
+
+    /// Reads a duration that `rule` accepts.
+    pub fn duration(self, rule: DurationRule) -> Option<Duration> {
+        let shape = ValueShape::duration(rule);
+        self.read_with(shape, |reader, tree, label| {
+            Some(reader.read_duration(tree, label, rule)?.value)
+        })
     }
 
     /// Reads a path on the operator's machine. It may start with `~/` or be relative to the
@@ -401,12 +417,23 @@ impl<'a> KeyReader<'_, '_, 'a> {
         name: SectionName,
         read: impl FnOnce(&mut FieldReader<'_, 'a>) -> T,
     ) -> T {
+        self.section_with_shape(name, |section| section_shape(name, section), read)
+    }
+
+    /// Works like [`Self::section_or_shorthand`], for a shorthand that accepts other values than
+    /// its key. `shape` describes both forms.
+    pub fn section_with_shape<T>(
+        self,
+        name: SectionName,
+        shape: impl FnOnce(SectionSchema) -> ValueShape,
+        read: impl FnOnce(&mut FieldReader<'_, 'a>) -> T,
+    ) -> T {
         let key = self.key;
         let fields = &mut *self.fields;
         let label = fields.key_label(key);
         let tree = fields.get(key).ok_or(fields.position_of(key));
         let (value, section) = self::read_mapping(fields.reader, name, label, tree, read);
-        self.register(section_shape(name, section));
+        self.register(shape(section));
         value
     }
 

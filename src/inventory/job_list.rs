@@ -4,7 +4,6 @@ use jobs::{BackupTask, Job, JobRunner, JobTask, Schedule};
 use moosefs::metadata::sha256_hex;
 
 use super::model::{BackupSchedule, Cluster, DEFAULT_JOBS_PORT, Node, NodeRole};
-use super::rule::parse_drbd_rate;
 
 impl Cluster {
     /// Returns the jobs of all nodes.
@@ -39,8 +38,8 @@ impl Cluster {
         }
 
         if let Some(verify) = self.jobs.as_ref().and_then(|jobs| jobs.verify.as_ref()) {
-            let [rate, resync_rate] = [&verify.rate, &self.drbd.resync_rate]
-                .map(|rate| parse_drbd_rate(rate).unwrap_or_default());
+            let rate = verify.rate.bytes_per_second();
+            let resync_rate = self.drbd.resync_rate.bytes_per_second();
             add(
                 "verify",
                 verify.schedule,

@@ -4,6 +4,8 @@
 //! The JSON Schema and the manual's page of keys are generated from this description, and
 //! misspelled keys are looked up in it.
 
+use super::value::duration::DurationRule;
+
 /// The description of one key of a mapping.
 #[derive(Debug, Clone)]
 pub struct FieldSchema {
@@ -69,15 +71,22 @@ pub enum ValueShape {
     Text,
     /// Text, or a tagged reference to one.
     Secret,
+    /// A word for yes or no.
     Bool,
     /// A whole number within bounds.
     Int(i64, i64),
     /// A number with or without a fraction.
     Number,
+    /// A number of seconds, with or without a fraction.
+    Seconds,
     /// `30s`, `1m30s`.
     Duration,
     /// `20GiB`, `100M`.
     Size,
+    /// `10MiB`, `1Gbit/s`.
+    Rate,
+    /// `hourly`, `0 2 * * *`.
+    Schedule,
     /// One of these strings.
     OneOf(&'static [&'static str]),
     List(Box<ValueShape>),
@@ -95,6 +104,15 @@ impl ValueShape {
     /// Returns the shape of a list of `item`.
     pub fn list(item: Self) -> Self {
         Self::List(Box::new(item))
+    }
+
+    /// Returns the shape of the durations that `rule` accepts.
+    pub fn duration(rule: DurationRule) -> Self {
+        if rule.has_plain_seconds() {
+            Self::AnyOf(vec![Self::Duration, Self::Seconds])
+        } else {
+            Self::Duration
+        }
     }
 
     /// Returns the shape of a list of strings that may also be written as one comma-separated

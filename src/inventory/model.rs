@@ -49,13 +49,18 @@ use super::daemon::MooseFsDaemon;
 use super::diagnostic::{Located, SourcePosition};
 use super::fields::{FieldReader, KeyReader};
 use super::keys::ValueShape;
-use super::reader::ValueReader;
+use super::reader::{ValueReader, as_yes_or_no};
 use super::secret::Secret;
 use super::suggest::closest_match;
 use super::tree::{YamlNode, YamlValue};
+use super::value::duration::{self, DurationRule};
+use super::value::size::{self, Rate, SizeRule};
 pub use super::version_line::VersionLine;
-use super::{mount_option, pgp, rule, unit};
+use super::{mount_option, pgp, rule};
 use crate::inventory::copy::InventorySource;
+
+/// The rule for the timeouts of the HA agent.
+const TIMEOUT: DurationRule = DurationRule::between(duration::MILLISECOND, duration::HOUR);
 
 /// Returns `path` relative to `ancestor`, which is empty if both are the same. Returns `None` if
 /// `path` lies outside `ancestor`.

@@ -13,7 +13,10 @@ use super::source::SecretSource;
 use super::stored_secret::{SecretKind, StoredSecret};
 use super::suggest::{closest_match, format_word_list};
 use super::tree::{YamlKey, YamlNode, YamlValue};
-use super::unit;
+use super::value::duration::DurationRule;
+use super::value::size::SizeRule;
+use super::value::yes_no::parse_yes_or_no;
+use super::value::{Parsed, ValueError, ValueErrorKind, ValueResult};
 use super::{LoadEnvironment, SourceText};
 
 /// Converts YAML values to typed values and collects the diagnostics and secrets.
@@ -159,23 +162,43 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Reads a scalar and converts it with `parse`. If that fails, it records an error that names
-    /// the `expected` type.
-    fn read_parsed<T>(
+    /// Reads a scalar with one of the [grammars of values](super::value), and records its error or
+    /// its warning.
+    pub fn read_value<T>(
         &mut self,
         tree: &YamlNode,
         label: &str,
-        expected: &str,
-        hint: &str,
-        parse: fn(&str) -> Option<T>,
-    ) -> Option<T> {
-        let is_one_value =
-            matches!(tree.kind, YamlValue::Scalar { .. }) && tree.tag.is_none() && !tree.is_null();
-        let value = if is_one_value { parse(&self.read_text(tree, label)?.value) } else { None };
-        if value.is_none() {
-            self.report_wrong_type(tree, ExpectedValue::Scalar(expected), hint);
+        parse: impl FnOnce(&str) -> ValueResult<T>,
+    ) -> Option<Located<T>> {
+        // Anything but a scalar is parsed as an empty text, whose error names the expected type.
+        let is_one_value = tree.untagged_text().is_some() && !tree.is_null();
+        let text = if is_one_value { self.read_text(tree, label)?.value } else { String::new() };
+
+        let error = match parse(&text) {
+            Ok(parsed) => {
+                if let Some(warning) = parsed.warning {
+                    self.diagnostics.warn(
+                        tree.at,
+                        format!("{label} {}", warning.message),
+                        warning.fix,
+                    );
+                }
+                return Some(Located::new(parsed.value, tree.at));
+            }
+            Err(error) => error,
+        };
+
+        match error.kind {
+            ValueErrorKind::Malformed(expected) => {
+                let expected = format!("{expected} for {label}");
+                self.report_wrong_type(tree, ExpectedValue::Scalar(&expected), &error.hint);
+            }
+            ValueErrorKind::MissingUnit => {
+                self.error(tree.at, format!("{label} has no unit: {text:?}"), error.hint);
+            }
+            kind => self.error(tree.at, format!("{label} {text} is {kind}"), error.hint),
         }
-        value
+        None
     }
 
     /// Reads a string, and records an error unless `validate` accepts it.
@@ -223,100 +246,49 @@ impl<'a> ValueReader<'a> {
         low: i64,
         high: i64,
     ) -> Option<T> {
-        let expected = format!("a whole number for {label}");
-        let hint = format!("from {low} to {high}");
-        let number: i64 =
-            self.read_parsed(tree, label, &expected, &hint, |text| text.parse().ok())?;
-        if !(low..=high).contains(&number) {
-            self.error(tree.at, format!("{label} {number} is out of range"), hint);
-            return None;
-        }
-        T::try_from(number).ok()
-    }
-
-    /// Reads an unquoted `true` or `false`.
-    pub fn read_bool(&mut self, tree: &YamlNode, label: &str) -> Option<bool> {
-        match &tree.kind {
-            YamlValue::Scalar { text, plain: true }
-                if matches!(text.as_str(), "true" | "True" | "TRUE") =>
-            {
-                Some(true)
+        let parse = |text: &str| {
+            let error = |kind| ValueError::new(kind, format!("from {low} to {high}"));
+            match text.parse() {
+                Ok(number) if (low..=high).contains(&number) => Ok(Parsed::without_warning(number)),
+                Ok(_) => Err(error(ValueErrorKind::OutOfRange)),
+                Err(_) => Err(error(ValueErrorKind::Malformed("a whole number"))),
             }
-            YamlValue::Scalar { text, plain: true }
-                if matches!(text.as_str(), "false" | "False" | "FALSE") =>
-            {
-                Some(false)
-            }
-            _ => {
-                self.report_wrong_type(
-                    tree,
-                    ExpectedValue::Scalar(&format!("true or false for {label}")),
-                    "write true or false, without quotes",
-                );
-                None
-            }
-        }
-    }
-
-    /// Reads a finite number, which may have a fraction.
-    pub fn read_number(&mut self, tree: &YamlNode, label: &str) -> Option<Located<f64>> {
-        let finite = |text: &str| text.parse().ok().filter(|number: &f64| number.is_finite());
-        let number = self.read_parsed(
-            tree,
-            label,
-            &format!("a number for {label}"),
-            "write 1 or 0.5",
-            finite,
-        )?;
-        Some(Located::new(number, tree.at))
-    }
-
-    /// Reads a positive duration of at most one hour.
-    pub fn read_duration(&mut self, tree: &YamlNode, label: &str) -> Option<Duration> {
-        let time = self.read_parsed(
-            tree,
-            label,
-            &format!("a duration for {label}"),
-            "write 30s, 500ms or 1m30s",
-            unit::parse_duration,
-        )?;
-        if time.is_zero() || time > Duration::from_secs(3600) {
-            self.error(
-                tree.at,
-                format!("{label} {} is out of range", unit::format_compact_duration(time)),
-                "more than zero, at most 1h",
-            );
-            return None;
-        }
-        Some(time)
-    }
-
-    /// Reads a size in bytes, such as `20GiB`. A small number without a unit is an error, and a
-    /// large one causes a warning.
-    pub fn read_size(&mut self, tree: &YamlNode, label: &str) -> Option<Located<u64>> {
-        let known = |text: &str| {
-            let bytes = unit::parse_size(text);
-            let number = text.parse().unwrap_or(0_u64);
-            (bytes.is_some() || number > 0).then(|| (bytes, text.to_owned()))
         };
-        let (bytes, text) = self.read_parsed(
-            tree,
-            label,
-            &format!("a size for {label}"),
-            "write 20GiB, 500MiB or 100G",
-            known,
-        )?;
+        T::try_from(self.read_value(tree, label, parse)?.value).ok()
+    }
 
-        if bytes.is_some() {
-            self.warn_if_unitless(&Located::new(text, tree.at), label);
-        } else {
-            self.error(
-                tree.at,
-                format!("{label} has no unit: {text:?}"),
-                format!("write {text}GiB or {text}MiB"),
-            );
+    /// Reads a word for yes or no.
+    pub fn read_bool(&mut self, tree: &YamlNode, label: &str) -> Option<bool> {
+        let value = as_yes_or_no(tree);
+        if value.is_none() {
+            let expected = format!("yes or no for {label}");
+            self.report_wrong_type(tree, ExpectedValue::Scalar(&expected), "write `yes` or `no`");
         }
-        bytes.map(|bytes| Located::new(bytes, tree.at))
+        value
+    }
+
+    /// Reads a duration that `rule` accepts.
+    pub fn read_duration(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        rule: DurationRule,
+    ) -> Option<Located<Duration>> {
+        self.read_value(tree, label, |text| rule.parse(text))
+    }
+
+    /// Reads a size in bytes that `rule` accepts. A small number without a unit is an error, and a
+    /// large one causes a warning.
+    pub fn read_size(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        rule: SizeRule,
+    ) -> Option<Located<u64>> {
+        let size = self.read_value(tree, label, |text| rule.parse(text))?;
+        let text = self.read_text(tree, label)?;
+        self.warn_if_unitless(&text, label);
+        Some(size)
     }
 
     /// Warns if an accepted size is a plain number, which is taken as bytes.
@@ -324,7 +296,7 @@ impl<'a> ValueReader<'a> {
         if let Ok(bytes) = text.value.trim_start_matches('-').parse::<u64>() {
             let message =
                 format!("{label} has no unit: {} would be bytes ({} MiB)", text.value, bytes >> 20);
-            self.diagnostics.warn(text.at, message, "write the unit: 60GiB");
+            self.diagnostics.warn(text.at, message, format!("add the unit: write {}B", text.value));
         }
     }
 
@@ -590,6 +562,11 @@ impl std::fmt::Display for ExpectedValue<'_> {
             Self::Scalar(description) => f.write_str(description),
         }
     }
+}
+
+/// Returns the meaning of a word for yes or no, or `None` for any other value.
+pub fn as_yes_or_no(tree: &YamlNode) -> Option<bool> {
+    tree.untagged_text().and_then(parse_yes_or_no)
 }
 
 const ONE_LINE_HINT: &str =

@@ -131,24 +131,6 @@ pub fn validate_drbd_device(text: &str) -> ValidationResult {
     )
 }
 
-/// Validates a rate in DRBD's notation: digits followed by K, M or G, up to 4G. Without a unit,
-/// DRBD would assume KiB per second.
-pub fn validate_drbd_rate(text: &str) -> ValidationResult {
-    require_valid(
-        parse_drbd_rate(text).is_some(),
-        "write a rate with its unit, in bytes per second: 200M; at most 4G",
-    )
-}
-
-/// Returns the bytes per second of a rate that [`validate_drbd_rate`] accepts.
-pub fn parse_drbd_rate(text: &str) -> Option<u64> {
-    let units = [(10, ['K', 'k']), (20, ['M', 'm']), (30, ['G', 'g'])];
-    let (digits, shift) =
-        units.into_iter().find_map(|(shift, unit)| Some((text.strip_suffix(unit)?, shift)))?;
-    Some(u64::from(digits.parse::<u32>().ok()?) << shift)
-        .filter(|bytes| is_alphanumeric_or(digits, "") && (1..=4 << 30).contains(bytes))
-}
-
 /// Validates a size limit with the units that mfshdd.cfg supports, such as `100GiB`, `-5GiB` or
 /// `1.5T`.
 pub fn validate_disk_limit(text: &str) -> ValidationResult {
@@ -159,7 +141,7 @@ pub fn validate_disk_limit(text: &str) -> ValidationResult {
         matches!(unit, "k" | "M" | "G" | "T" | "P" | "E" | "Ki" | "Mi" | "Gi" | "Ti" | "Pi" | "Ei");
     let number = size[..end].parse::<f64>().unwrap_or_default();
     let bytes =
-        matches!(&size[end..], "" | "B") && number >= super::unit::MIN_UNITLESS_BYTES as f64;
+        matches!(&size[end..], "" | "B") && number >= super::value::size::MIN_UNITLESS_BYTES as f64;
     require_valid(
         number > 0.0 && (known || bytes),
         "write a size with its unit: 100GiB to use at most, -5GiB to leave free",

@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::document::inventory_keys;
 use super::keys::{FieldSchema, SectionSchema, ValueShape};
+use super::value::yes_no::{NO_WORDS, YES_WORDS};
 
 /// Returns the JSON Schema (draft 2020-12) of an inventory.
 pub fn inventory_json_schema() -> Value {
@@ -46,26 +47,22 @@ fn shape_to_schema(shape: &ValueShape, definitions: &mut Map<String, Value>) -> 
     match shape {
         ValueShape::Text => json!({ "type": ["string", "number"] }),
         ValueShape::Secret => json!({ "type": ["string", "number"], "minLength": 1 }),
-        ValueShape::Bool => json!({ "type": "boolean" }),
+        ValueShape::Bool => {
+            let words = [YES_WORDS, NO_WORDS].concat();
+            json!({ "anyOf": [{ "type": "boolean" }, { "enum": words }] })
+        }
         ValueShape::Int(low, high) => json!({
             "type": "integer",
             "minimum": low,
             "maximum": high,
         }),
         ValueShape::Number => json!({ "type": "number" }),
-        ValueShape::Duration => {
-            json!({
-                "type": "string",
-                "pattern": "^([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?$",
-                "minLength": 2,
-            })
+        ValueShape::Seconds => json!({ "type": "number", "minimum": 0 }),
+        ValueShape::Duration => json!({ "type": "string", "pattern": "^[+Pp]?[Tt]?[0-9.]" }),
+        ValueShape::Size | ValueShape::Rate => {
+            json!({ "type": ["string", "integer"], "pattern": "^[0-9.]+ *[A-Za-z/]*$" })
         }
-        ValueShape::Size => {
-            json!({
-                "type": ["string", "integer"],
-                "pattern": "^[0-9]+ ?(B|K|KiB|M|MiB|G|GiB|T|TiB)?$",
-            })
-        }
+        ValueShape::Schedule => json!({ "type": "string", "minLength": 1 }),
         ValueShape::OneOf(words) => json!({ "enum": words }),
         ValueShape::List(item) => {
             json!({ "type": "array", "items": shape_to_schema(item, definitions) })

@@ -11,6 +11,7 @@ use mfsctl::inventory::keys::{SectionSchema, ValueShape};
 const SECTIONS_BY_PAGE: &[(&str, &str)] = &[
     ("files.md", "clients mount tenant"),
     ("inventory.md", "inventory group node export topology moosefs ssh"),
+    ("jobs.md", "jobs backup verify snapshot keep"),
     ("masters.md", "drbd keepalived ha vip"),
     ("nodes-and-disks.md", "masters storage chunkservers chunk-disk"),
     ("systems.md", "repositories moosefs-mirror mirror"),
@@ -83,11 +84,14 @@ fn nested_sections(shape: &ValueShape) -> Vec<&SectionSchema> {
 fn describe_shape(shape: &ValueShape) -> String {
     match shape {
         ValueShape::Text | ValueShape::Secret => "text".to_owned(),
-        ValueShape::Bool => "`true`, `false`".to_owned(),
+        ValueShape::Bool => "yes or no".to_owned(),
         ValueShape::Int(low, high) => format!("{low} to {high}"),
         ValueShape::Number => "number".to_owned(),
+        ValueShape::Seconds => "seconds".to_owned(),
         ValueShape::Duration => "duration".to_owned(),
         ValueShape::Size => "size".to_owned(),
+        ValueShape::Rate => "rate".to_owned(),
+        ValueShape::Schedule => "[schedule](jobs.md#schedules)".to_owned(),
         ValueShape::OneOf(words) => {
             words.iter().map(|w| format!("`{w}`")).collect::<Vec<_>>().join(", ")
         }

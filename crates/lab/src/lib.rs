@@ -41,7 +41,6 @@ use std::time::{Duration, Instant};
 pub use debian::DebianSuite;
 pub use down::tear_down_lab;
 pub use error::{LabError, Result};
-pub use faults::{InvalidClockShift, parse_clock_shift};
 pub use host_command::HostCommandOutput;
 pub use image::ImageVariant;
 pub use inventory::{LabInventorySource, inventory_path, overlay_path};

@@ -4,11 +4,12 @@ use moosefs::protocol::files::{MasterStatus, NewStorageClass};
 use moosefs::protocol::{ArchiveRule, ChunkPlacement};
 use serde_json::json;
 
+use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::files::access::RequiredAccess;
 use crate::health::preflight::classes;
-use crate::inventory::unit;
+use crate::inventory::value::duration::{HOUR, LONG_TERM};
 use crate::report;
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;
@@ -157,16 +158,9 @@ fn parse_class_definition(args: &ClassCreateArgs) -> Result<NewStorageClass> {
     };
 
     let parse_hours = |text: &String| {
-        let hours = unit::parse_trashtime(text)
-            .filter(|seconds| *seconds >= 3600 && seconds.is_multiple_of(3600))
-            .map(|seconds| seconds / 3600);
-        hours.ok_or_else(|| {
-            Error::input(format!(
-                "--archive-after {}: not a time in whole hours",
-                quote_if_needed(text)
-            ))
-            .hint("write 36h, 30d or 8w")
-        })
+        let rule = LONG_TERM.at_least(HOUR).in_steps_of(HOUR);
+        accept_argument("--archive-after", text, |text| rule.parse_seconds(text))
+            .map(|seconds| seconds / 3600)
     };
 
     let archive = match (&args.archive, &args.archive_after) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use remote::CommandRequest;
 use serde_json::json;
 
-use crate::cli::time_args;
+use crate::cli::value_args::duration_parser;
 use crate::context::CommandContext;
 use crate::engine::run::{self, HostResult, HostStop, StopKind};
 use crate::error::{Error, ErrorKind, Result};
@@ -16,6 +16,8 @@ use crate::fact::ha_report::{HaReport, TimedSuspension};
 use crate::health::ha_agent::{NamedAgentReport, describe_moves_after_release};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, NodeRole};
+use crate::inventory::value::ValueError;
+use crate::inventory::value::duration::DurationRule;
 use crate::report;
 use crate::workflow::ha_agent::query_ha_reports;
 use crate::workflow::nodes;
@@ -94,8 +96,8 @@ pub struct HaReleaseArgs {
 }
 
 /// Parses the value of `--for`, which must be between [`MIN_HOLD`] and [`MAX_HOLD`].
-fn parse_hold_duration(text: &str) -> std::result::Result<Duration, String> {
-    time_args::parse_bounded_duration(text, MIN_HOLD, MAX_HOLD)
+fn parse_hold_duration(text: &str) -> std::result::Result<Duration, ValueError> {
+    duration_parser(DurationRule::between(MIN_HOLD, MAX_HOLD))(text)
 }
 
 /// Runs `mfsctl ha pause`: suspends automatic failover on both masters, or on the one given with

@@ -88,7 +88,7 @@ pub struct TenantAddArgs {
     /// Storage class of new files, instead of a goal: EC4+1
     #[arg(long, value_name = "NAME", conflicts_with = "goal")]
     pub class: Option<String>,
-    /// How long deleted files stay in the trash: seconds, or 36h, 7d
+    /// How long deleted files stay in the trash: 36h, 7d
     #[arg(long, value_name = "TIME")]
     pub trashtime: Option<String>,
     /// Hard limit of its size: 500GiB

@@ -10,6 +10,7 @@ use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
 use crate::inventory::edit::{self, TenantEditError};
 use crate::inventory::model::Cluster;
+use crate::inventory::value::yes_no::parse_yes_or_no;
 use crate::inventory::{Diagnostic, LoadedInventory, starter};
 use crate::report;
 use crate::workflow::inventory_file::{
@@ -293,8 +294,8 @@ fn manual_edit_error(path: &Path, error: &TenantEditError, lines: &[String]) -> 
 pub fn format_yaml_scalar(text: &str) -> String {
     let plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
-        && !["true", "false", "yes", "no", "on", "off", "null", "y", "n"]
-            .contains(&text.to_ascii_lowercase().as_str());
+        && parse_yes_or_no(text).is_none()
+        && !text.eq_ignore_ascii_case("null");
     if plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
 }
 

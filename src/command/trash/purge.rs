@@ -11,12 +11,14 @@ use super::{
     DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, total_length,
     window_by_master_clock,
 };
+use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::files::trash::{DeletionTimeRange, SelectedTrashFile, TrashPattern};
-use crate::inventory::unit;
+use crate::inventory::value::duration::LONG_TERM;
+use crate::inventory::value::{ValueError, ValueErrorKind, ValueResult};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -90,17 +92,8 @@ pub fn run_trash_purge(context: &CommandContext, args: &TrashPurgeArgs) -> Resul
 /// Runs `mfsctl trash empty`: permanently removes all files that were deleted longer ago than
 /// `--older-than`, after confirmation. Succeeds if there are none.
 pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Result<()> {
-    if unit::is_missing_time_unit(&args.older_than) {
-        let time = &args.older_than;
-        return Err(Error::input(format!("--older-than {time}: the time has no unit"))
-            .nothing_changed_as_hint()
-            .hint(format!("write {time}d for days, {time}h for hours or {time}s for seconds")));
-    }
-
-    let age = unit::parse_trashtime(&args.older_than).ok_or_else(|| {
-        Error::input(format!("--older-than {}: not a time", args.older_than))
-            .hint("write 36h, 7d or 2w")
-    })?;
+    let age = accept_argument("--older-than", &args.older_than, parse_age)
+        .map_err(Error::nothing_changed_as_hint)?;
     if !confirm_and_purge(context, &[], &|now| Ok(window_older_than(now, age)), args.yes)? {
         report::print_message(if age == 0 {
             "the trash is empty"
@@ -109,6 +102,18 @@ pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Resul
         });
     }
     Ok(())
+}
+
+/// Parses the value of `--older-than` in seconds. A number that probably lacks its unit is refused,
+/// because the files would be lost.
+fn parse_age(text: &str) -> ValueResult<u32> {
+    let age = LONG_TERM.parse_seconds(text)?;
+    match age.warning {
+        Some(warning) if !text.contains(char::is_alphabetic) => {
+            Err(ValueError::new(ValueErrorKind::MissingUnit, warning.fix))
+        }
+        _ => Ok(age),
+    }
 }
 
 /// Returns the window of files that were deleted at least `age_seconds` before `now`. An age of 0

@@ -12,8 +12,9 @@ pub struct DrbdConfig {
     pub protocol: char,
     pub cram_hmac_alg: String,
     pub secret: Secret,
-    pub resync_rate: String,
-    pub startup_timeout: u32,
+    pub resync_rate: Rate,
+    /// In seconds.
+    pub startup_timeout: u64,
 }
 
 impl DrbdConfig {
@@ -47,16 +48,13 @@ impl DrbdConfig {
                 .unwrap_or("sha1")
                 .into(),
             resync_rate: f
-                .key(
-                    "resync_rate",
-                    "resync rate in bytes per second, with a DRBD unit suffix; default 200M",
-                )
-                .read_with(ValueShape::Text, read_resync_rate)
-                .unwrap_or("200M".into()),
+                .key("resync_rate", "rate of a resync; default 200MiB per second")
+                .read_with(ValueShape::Rate, read_resync_rate)
+                .unwrap_or_else(|| Rate::from_mib(200)),
             startup_timeout: f
-                .key("startup_timeout", "seconds a booting node waits for its peer; default 15")
-                .int(1, 3600)
-                .unwrap_or(15),
+                .key("startup_timeout", "how long a booting node waits for its peer; default 15s")
+                .duration(STARTUP_TIMEOUT)
+                .map_or(15, |timeout| timeout.as_secs()),
             secret: secret?,
         };
         Some(Located::new(drbd, f.position_of("port")))
@@ -68,6 +66,7 @@ impl DrbdConfig {
     }
 }
 
+const STARTUP_TIMEOUT: DurationRule = TIMEOUT.at_least(duration::SECOND).in_seconds();
 const PROTOCOLS: &[&str] = &["A", "B", "C"];
 
 /// Reads the replication protocol, and warns unless it is C.
@@ -85,15 +84,18 @@ fn read_protocol(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> 
 
 /// Reads the resync rate. A number without a unit means KiB per second to DRBD; it only causes a
 /// warning, because existing inventories may have one and their clusters work.
-fn read_resync_rate(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<String> {
-    let text = reader.read_text(tree, label)?;
-    if let Some(kib) = text.value.parse::<u32>().ok().filter(|kib| (1..=4 << 20).contains(kib)) {
-        reader.diagnostics.warn(
-            text.at,
-            format!("{label} has no unit: DRBD copies {kib} KiB per second"),
-            format!("write {kib}K, or 200M"),
-        );
-        return Some(format!("{kib}K"));
-    }
-    reader.read_valid_text(tree, label, rule::validate_drbd_rate).map(|rate| rate.value)
+fn read_resync_rate(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Rate> {
+    let number = tree.untagged_text().and_then(|text| text.parse::<u32>().ok());
+    let Some((kib, rate)) =
+        number.and_then(|kib| Some((kib, Rate::parse(&format!("{kib}K")).ok()?)))
+    else {
+        return Some(reader.read_value(tree, label, Rate::parse)?.value);
+    };
+
+    reader.diagnostics.warn(
+        tree.at,
+        format!("{label} has no unit: DRBD copies {kib} KiB per second"),
+        format!("write {kib}K, or 200M"),
+    );
+    Some(rate.value)
 }

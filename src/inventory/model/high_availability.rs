@@ -3,14 +3,14 @@
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
 
-/// The values of `ha.warm_standby`, apart from booleans.
-const WARM_STANDBY_KEYWORDS: &[&str] = &["auto", "yes", "no"];
-/// The values of `ha.group_commit`, apart from booleans.
-const GROUP_COMMIT_KEYWORDS: &[&str] = &["auto", "no"];
 /// The default and minimum of `ha.tolerated_silence`.
 const DEFAULT_TOLERATED_SILENCE: Duration = Duration::from_secs(1);
 /// The maximum of `ha.tolerated_silence`, which is that of DRBD's `ping-timeout`.
 const MAX_TOLERATED_SILENCE: Duration = Duration::from_secs(30);
+const ADVERT_INTERVAL: DurationRule =
+    DurationRule::between(Duration::from_millis(100), Duration::from_secs(40))
+        .in_seconds()
+        .in_steps_of(duration::MILLISECOND);
 
 /// The VRRP settings of the master pair.
 #[derive(Debug, Clone, Serialize)]
@@ -131,17 +131,9 @@ impl KeepalivedConfig {
         let interval = f
             .key(
                 "advert_interval",
-                "seconds between VRRP advertisements; default 0.5, or 1 with a password",
+                "time between VRRP advertisements; default 0.5s, or 1s with a password",
             )
-            .read_with(ValueShape::Number, ValueReader::read_number);
-
-        if let Some(i) = interval.as_ref().filter(|i| !(0.1..=40.0).contains(&i.value)) {
-            f.reader.error(
-                i.at,
-                format!("advert_interval {} is out of range", i.value),
-                "from 0.1 to 40 seconds",
-            );
-        }
+            .read_with(ValueShape::duration(ADVERT_INTERVAL), read_advert_interval);
 
         let unicast = f
             .key("mode", "how VRRP advertisements are sent; default unicast")
@@ -207,7 +199,7 @@ impl RawHaConfig {
             read_tolerated_silence(f, keepalived).unwrap_or(DEFAULT_TOLERATED_SILENCE);
         let wait_for_quorum = f.get("fence_wait").is_none();
         let mut read_timeout = |key, about, default_ms| {
-            f.key(key, about).duration().unwrap_or(Duration::from_millis(default_ms))
+            f.key(key, about).duration(TIMEOUT).unwrap_or(Duration::from_millis(default_ms))
         };
         let mut values = HaConfig {
             witnesses: Vec::new(),
@@ -256,21 +248,20 @@ impl RawHaConfig {
         values.watchdog = f.key("watchdog", about).bool().unwrap_or(false);
         let about = "whether the standby keeps the metadata in memory; default auto: only if \
                      loading takes more than 2 seconds";
-        let shape =
-            ValueShape::AnyOf(vec![ValueShape::OneOf(WARM_STANDBY_KEYWORDS), ValueShape::Bool]);
-        values.warm_standby = f
-            .key("warm_standby", about)
-            .read_with(shape, read_warm_standby_mode)
-            .unwrap_or_default();
+        values.warm_standby = match f.key("warm_standby", about).bool_or_auto() {
+            Some(true) => WarmStandbyMode::Yes,
+            Some(false) => WarmStandbyMode::No,
+            None => WarmStandbyMode::Auto,
+        };
 
         let about = "whether one disk flush covers all pending metadata changes; default auto: if \
                      the installed mfsmaster passes a test";
-        let shape =
-            ValueShape::AnyOf(vec![ValueShape::OneOf(GROUP_COMMIT_KEYWORDS), ValueShape::Bool]);
-        values.group_commit = f
-            .key("group_commit", about)
-            .read_with(shape, read_group_commit_mode)
-            .unwrap_or_default();
+        values.group_commit = match f.key("group_commit", about).bool_or_auto() {
+            Some(false) => GroupCommitMode::No,
+            // Nothing overrides a failed trial, so yes means auto.
+            Some(true) | None => GroupCommitMode::Auto,
+        };
+
         Self {
             values,
             witnesses,
@@ -278,6 +269,22 @@ impl RawHaConfig {
             has_secret_key: f.get("witness_secret").is_some(),
         }
     }
+}
+
+/// Reads the advert interval in seconds. A number may have any spelling that YAML allows.
+fn read_advert_interval(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<Located<f64>> {
+    let number = tree.untagged_text().and_then(|text| text.parse().ok());
+    let seconds = match number.filter(|seconds| (0.1..=40.0).contains(seconds)) {
+        Some(seconds) => seconds,
+        None => {
+            reader.read_duration(tree, label, ADVERT_INTERVAL)?.value.as_millis() as f64 / 1000.0
+        }
+    };
+    Some(Located::new(seconds, tree.at))
 }
 
 /// Reads `tolerated_silence`. A value that is out of range, or that an explicit advert interval
@@ -288,15 +295,10 @@ fn read_tolerated_silence(
 ) -> Option<Duration> {
     let about = "how long the active master may be unreachable before a failover begins, from 1s \
                  to 30s; default 1s";
-    let silence = f.key("tolerated_silence", about).duration()?;
+    let range = DurationRule::between(DEFAULT_TOLERATED_SILENCE, MAX_TOLERATED_SILENCE);
+    let silence = f.key("tolerated_silence", about).duration(range)?;
     let at = f.get("tolerated_silence")?.at;
-    let setting = format!("tolerated_silence {}", unit::format_compact_duration(silence));
-
-    if !(DEFAULT_TOLERATED_SILENCE..=MAX_TOLERATED_SILENCE).contains(&silence) {
-        let hint = "from 1s to 30s, the longest that DRBD waits for its peer";
-        f.reader.error(at, format!("{setting} is out of range"), hint);
-        return None;
-    }
+    let setting = format!("tolerated_silence {}", duration::format_duration(silence));
 
     let interval = keepalived.advert_interval;
     let vrrp_tolerance = 2.0 * interval;
@@ -311,61 +313,27 @@ fn read_tolerated_silence(
     Some(silence)
 }
 
-/// Reads the reserved space on the metadata volume in MiB, rounded up. `none` is 0.
+/// Reads the reserved space on the metadata volume in MiB, rounded up. `none` and `no` are 0.
 fn read_reserve_mib(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<u64> {
     match &tree.kind {
-        YamlValue::Scalar { text, .. } if text == "none" => Some(0),
+        YamlValue::Scalar { text, .. } if text == "none" || as_yes_or_no(tree) == Some(false) => {
+            Some(0)
+        }
         // Existing inventories may have bytes without a unit here, and their clusters work.
         YamlValue::Scalar { text, .. }
             if text
                 .parse()
-                .is_ok_and(|bytes: u64| (1..unit::MIN_UNITLESS_BYTES).contains(&bytes)) =>
+                .is_ok_and(|bytes: u64| (1..size::MIN_UNITLESS_BYTES).contains(&bytes)) =>
         {
             let text = reader.read_text(tree, label)?;
             reader.warn_if_unitless(&text, label);
             text.value.parse::<u64>().ok().map(|bytes| bytes.div_ceil(1024 * 1024))
         }
         // Round up, because less than one MiB would mean no reserve.
-        _ => reader.read_size(tree, label).map(|size| size.value.div_ceil(1024 * 1024)),
+        _ => reader
+            .read_size(tree, label, SizeRule::POSITIVE)
+            .map(|size| size.value.div_ceil(1024 * 1024)),
     }
-}
-
-/// Returns the value of an unquoted boolean. Keys with `yes` or `no` accept those too, because YAML
-/// 1.1 tools rewrite the words to them.
-fn as_plain_boolean(tree: &YamlNode) -> Option<bool> {
-    let YamlValue::Scalar { text, plain: true } = &tree.kind else { return None };
-    match text.as_str() {
-        "true" | "True" | "TRUE" => Some(true),
-        "false" | "False" | "FALSE" => Some(false),
-        _ => None,
-    }
-}
-
-/// Reads `auto`, `yes`, `no` or a boolean.
-fn read_warm_standby_mode(
-    reader: &mut ValueReader<'_>,
-    tree: &YamlNode,
-    label: &str,
-) -> Option<WarmStandbyMode> {
-    let keyword = match as_plain_boolean(tree) {
-        Some(true) => "yes",
-        Some(false) => "no",
-        None => reader.read_choice(tree, label, WARM_STANDBY_KEYWORDS)?,
-    };
-    [WarmStandbyMode::Auto, WarmStandbyMode::Yes, WarmStandbyMode::No]
-        .into_iter()
-        .find(|mode| mode.as_str() == keyword)
-}
-
-/// Reads `auto`, `no` or a boolean. `true` means `auto`, because nothing overrides a failed trial.
-fn read_group_commit_mode(
-    reader: &mut ValueReader<'_>,
-    tree: &YamlNode,
-    label: &str,
-) -> Option<GroupCommitMode> {
-    let is_wanted = as_plain_boolean(tree)
-        .or_else(|| Some(reader.read_choice(tree, label, GROUP_COMMIT_KEYWORDS)? == "auto"))?;
-    Some(if is_wanted { GroupCommitMode::Auto } else { GroupCommitMode::No })
 }
 
 /// Serializes a duration in inventory notation, such as `1m30s`.
@@ -373,5 +341,5 @@ fn serialize_duration<S: serde::Serializer>(
     value: &Duration,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&unit::format_compact_duration(*value))
+    serializer.serialize_str(&duration::format_duration(*value))
 }

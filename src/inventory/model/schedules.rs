@@ -4,9 +4,12 @@
 use jobs::{Retention, Schedule};
 
 use super::*;
+use crate::inventory::keys::SectionSchema;
+use crate::inventory::value::schedule::parse_schedule;
+use crate::inventory::value::{Parsed, ValueError, ValueErrorKind, ValueResult};
 
 pub const DEFAULT_JOBS_PORT: u16 = 9480;
-const MAX_KEPT_COPIES: i64 = 1000;
+const MAX_KEPT_COPIES: u16 = 1000;
 /// Leaves room for the suffix of a snapshot's name within MooseFS's limit of 255 bytes.
 const MAX_SNAPSHOT_NAME_BYTES: usize = 230;
 const DEFAULT_BACKUP_RETENTION: Retention =
@@ -46,8 +49,7 @@ pub struct BackupSchedule {
 #[derive(Debug, Clone, Serialize)]
 pub struct VerifySchedule {
     pub schedule: Schedule,
-    /// In DRBD's notation.
-    pub rate: String,
+    pub rate: Rate,
 }
 
 /// When snapshots of a directory are made.
@@ -82,7 +84,7 @@ impl JobSchedules {
             |f| SnapshotSchedule::read(f, tenants),
         );
         Self {
-            backup: f.get("backup").map(|_| backup),
+            backup: f.get("backup").and(backup),
             external_backups: f
                 .key("external_backups", "you back up the metadata in another way; default false")
                 .bool()
@@ -98,14 +100,11 @@ impl JobSchedules {
 }
 
 impl BackupSchedule {
-    fn read(f: &mut FieldReader<'_, '_>) -> Self {
+    /// Returns `None` if the backups are turned off.
+    fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
         let schedule = f
-            .key(
-                "schedule",
-                "backup schedule, in the node's local time: hourly (default), `every 6h`, `daily \
-                 02:30`, `weekly sun 02:30`",
-            )
-            .read_with(ValueShape::Text, read_schedule);
+            .key("schedule", "when backups are made, in the node's local time; default hourly")
+            .schedule_or_never(Schedule::HOURLY);
         let written_nodes = f
             .key(
                 "nodes",
@@ -126,11 +125,8 @@ impl BackupSchedule {
             .key("directory", "backup directory on each backup node; default /var/backups/mfs")
             .text(rule::validate_mount_path);
         let keep = f
-            .key(
-                "keep",
-                "how many backups each node keeps; default 24 hourly, 7 daily and 4 weekly",
-            )
-            .section_or_shorthand(("keep", Some("last")), read_retention);
+            .key("keep", "which backups each node keeps; default 24 hourly, 7 daily and 4 weekly")
+            .retention(schedule.unwrap_or(Schedule::HOURLY));
 
         let after = f
             .key(
@@ -142,39 +138,38 @@ impl BackupSchedule {
         let test_restore = f
             .key(
                 "test_restore",
-                "schedule for a test restore and a verification of all checksums, or never; \
-                 default weekly",
+                "when a backup is restored as a test, and all checksums are verified; default \
+                 weekly",
             )
-            .read_with(ValueShape::Text, |reader, tree, label| {
-                Some(if tree.untagged_text() == Some("never") {
-                    None
-                } else {
-                    read_schedule(reader, tree, label)
-                })
-            });
+            .schedule_or_never(Schedule::WEEKLY);
 
-        Self {
+        Some(Self {
             nodes: Vec::new(),
             written_nodes,
             directory: directory.unwrap_or_else(|| "/var/backups/mfs".to_owned()),
             directory_at: f.position_of("directory"),
-            schedule: schedule.unwrap_or(Schedule::HOURLY),
+            schedule: schedule?,
             keep: keep.unwrap_or(DEFAULT_BACKUP_RETENTION),
             after,
-            test_restore: test_restore.unwrap_or(Some(Schedule::WEEKLY)),
-        }
+            test_restore,
+        })
     }
 }
 
 impl VerifySchedule {
     fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
         let schedule = f
-            .required_key("schedule", "verification schedule, e.g. monthly or `monthly 15 02:30`")
-            .read_with(ValueShape::Text, read_schedule);
+            .required_key("schedule", "when the volume is verified, e.g. monthly")
+            .schedule_or_never(Schedule::MONTHLY);
         let rate = f
-            .key("rate", "maximum average verification rate, in bytes per second; default 10M")
-            .text(rule::validate_drbd_rate);
-        Some(Self { schedule: schedule?, rate: rate.unwrap_or_else(|| "10M".to_owned()) })
+            .key("rate", "maximum average rate of a verification; default 10MiB per second")
+            .read_with(ValueShape::Rate, |reader, tree, label| {
+                Some(reader.read_value(tree, label, Rate::parse)?.value)
+            });
+        Some(Self {
+            schedule: f.get("schedule").and(schedule)?,
+            rate: rate.unwrap_or_else(|| Rate::from_mib(10)),
+        })
     }
 }
 
@@ -204,11 +199,11 @@ impl SnapshotSchedule {
         }
 
         let schedule = f
-            .required_key("schedule", "snapshot schedule, e.g. hourly or `daily 02:30`")
-            .read_with(ValueShape::Text, read_schedule);
+            .required_key("schedule", "when snapshots are made, e.g. hourly")
+            .read_with(ValueShape::Schedule, read_schedule);
         let keep = f
-            .required_key("keep", "how many snapshots are kept, e.g. {daily: 7}")
-            .section_or_shorthand(("keep", Some("last")), read_retention);
+            .required_key("keep", "which snapshots are kept, e.g. {daily: 7}")
+            .retention(schedule.unwrap_or(Schedule::WEEKLY));
         Some(Self { at: f.at, path: path.or(tenant_directory)?, schedule: schedule?, keep: keep? })
     }
 }
@@ -230,14 +225,32 @@ fn validate_snapshot_path(text: &str) -> rule::ValidationResult {
     }
 }
 
+impl KeyReader<'_, '_, '_> {
+    /// Reads a schedule. Returns `None` for `never` or no, and `default` for yes or a missing key.
+    fn schedule_or_never(self, default: Schedule) -> Option<Schedule> {
+        let shapes = vec![ValueShape::Schedule, ValueShape::OneOf(&["never"]), ValueShape::Bool];
+        let written = self.read_with(ValueShape::AnyOf(shapes), |reader, tree, label| {
+            match as_yes_or_no(tree) {
+                Some(is_wanted) => Some(is_wanted.then_some(default)),
+                None if tree.untagged_text() == Some("never") => Some(None),
+                None => read_schedule(reader, tree, label).map(Some),
+            }
+        });
+        written.unwrap_or(Some(default))
+    }
+
+    /// Reads which copies of a job with this schedule are kept.
+    fn retention(self, schedule: Schedule) -> Option<Retention> {
+        let shape = |section: SectionSchema| {
+            let count = ValueShape::Int(1, MAX_KEPT_COPIES.into());
+            ValueShape::AnyOf(vec![count, ValueShape::Duration, ValueShape::Section(section)])
+        };
+        self.section_with_shape(("keep", Some("last")), shape, |f| read_retention(f, schedule))
+    }
+}
+
 fn read_schedule(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Schedule> {
-    let text = reader.read_text(tree, label)?;
-    text.value
-        .parse()
-        .map_err(|advice: &str| {
-            reader.error(text.at, format!("{:?} is not a schedule", text.value), advice)
-        })
-        .ok()
+    Some(reader.read_value(tree, label, parse_schedule)?.value)
 }
 
 fn serialize_optional_schedule<S: serde::Serializer>(
@@ -248,13 +261,19 @@ fn serialize_optional_schedule<S: serde::Serializer>(
 }
 
 /// Reads a `keep` mapping. Returns `None` if it is absent or invalid.
-fn read_retention(f: &mut FieldReader<'_, '_>) -> Option<Retention> {
+fn read_retention(f: &mut FieldReader<'_, '_>, schedule: Schedule) -> Option<Retention> {
     let errors_before = f.reader.diagnostics.error_count();
-    let mut read = |key, about| {
-        f.key(key, about).read_with(ValueShape::Int(0, MAX_KEPT_COPIES), read_count).unwrap_or(0)
-    };
+    let count_shape = || ValueShape::Int(0, MAX_KEPT_COPIES.into());
+    let last = f
+        .key("last", "number of most recent backups or snapshots to keep, or the time they cover")
+        .read_with(
+            ValueShape::AnyOf(vec![count_shape(), ValueShape::Duration]),
+            |reader, tree, label| reader.read_value(tree, label, |text| parse_last(text, schedule)),
+        );
+
+    let mut read = |key, about| f.key(key, about).read_with(count_shape(), read_count).unwrap_or(0);
     let retention = Retention {
-        last: read("last", "number of most recent backups or snapshots to keep"),
+        last: last.map_or(0, |last| last.value),
         hourly: read(
             "hourly",
             "number of hourly backups or snapshots to keep (the last of each hour)",
@@ -283,11 +302,46 @@ fn read_retention(f: &mut FieldReader<'_, '_>) -> Option<Retention> {
     None
 }
 
+/// Parses a number of copies, or a duration, for which it returns as many copies as `schedule`
+/// makes in that time. An outage therefore expires nothing.
+fn parse_last(text: &str, schedule: Schedule) -> ValueResult<usize> {
+    let count = match text.parse::<i64>() {
+        Ok(count) => usize::try_from(count).ok(),
+        Err(_) => {
+            let seconds = parse_retention_time(text)?.as_secs().try_into().unwrap_or(i64::MAX);
+            schedule.most_runs_within(seconds, MAX_KEPT_COPIES.into())
+        }
+    };
+
+    count.filter(|count| *count <= usize::from(MAX_KEPT_COPIES)).map(Parsed::without_warning).ok_or_else(
+        || {
+            let hint = format!("the limit is {MAX_KEPT_COPIES} copies: {RETENTION_EXAMPLE}");
+            ValueError::new(ValueErrorKind::OutOfRange, hint)
+        },
+    )
+}
+
+/// Parses the time that the kept copies cover. `6m` is refused, because it is six months in restic.
+fn parse_retention_time(text: &str) -> Result<Duration, ValueError> {
+    if let Some(count) = text
+        .strip_suffix(['m', 'M'])
+        .and_then(|count| count.parse::<u8>().ok())
+        .filter(|count| *count > 0)
+    {
+        let hint =
+            format!("write `keep: {{monthly: {count}}}` for months, or {count}min for minutes");
+        return Err(ValueError::new(ValueErrorKind::Ambiguous, hint));
+    }
+    duration::parse_duration(text).ok_or_else(|| {
+        ValueError::new(ValueErrorKind::Malformed("a number or a duration"), RETENTION_EXAMPLE)
+    })
+}
+
 fn read_count(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<usize> {
     let count = tree
         .untagged_text()
         .and_then(|text| text.parse::<u16>().ok())
-        .filter(|count| i64::from(*count) <= MAX_KEPT_COPIES);
+        .filter(|count| *count <= MAX_KEPT_COPIES);
     if count.is_none() {
         reader.error(
             tree.at,

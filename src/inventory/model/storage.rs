@@ -6,6 +6,7 @@ use super::*;
 /// The minimum size of the metadata volume. Since xfsprogs 5.19, mkfs.xfs refuses anything below
 /// 300 MiB, and DRBD keeps its own metadata at the end of the volume.
 pub const MIN_VOLUME_BYTES: u64 = 320 << 20;
+const SECTOR_BYTES: u64 = 512;
 
 /// How the disk under the metadata volume is laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -109,7 +110,7 @@ fn read_volume_size(
     if matches!(&tree.kind, YamlValue::Scalar { text, .. } if text == "all") {
         return Some(Located::new(None, tree.at));
     }
-    let size = reader.read_size(tree, label)?;
+    let size = reader.read_size(tree, label, SizeRule::POSITIVE)?;
     if size.value < MIN_VOLUME_BYTES {
         // Older xfsprogs created such volumes, and their clusters work. A new one is refused when
         // it would be created.
@@ -117,7 +118,9 @@ fn read_volume_size(
                    more";
         reader.diagnostics.warn(size.at, format!("{label}: the metadata volume is too small"), fix);
     }
-    Some(Located::new(Some(size.value), size.at))
+    // LVM accepts only whole sectors.
+    let bytes = size.value.checked_next_multiple_of(SECTOR_BYTES).unwrap_or(size.value);
+    Some(Located::new(Some(bytes), size.at))
 }
 
 /// One data directory of a chunkserver.
@@ -178,8 +181,8 @@ impl ChunkDisk {
     }
 }
 
-/// Reads the size limit of a chunk disk in the notation of mfshdd.cfg. Warns about numbers without
-/// a unit.
+/// Reads the size limit of a chunk disk, and returns it in the notation of mfshdd.cfg. Warns about
+/// numbers without a unit.
 fn read_disk_limit(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<String> {
     let text = reader.read_text(tree, label)?;
     // Existing inventories have such values. mfschunkserver reads a fraction as zero bytes, which
@@ -187,7 +190,7 @@ fn read_disk_limit(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -
     // `1e-3`, for a part of the path.
     let is_parsable = text.value.chars().all(|c| c.is_ascii_digit() || matches!(c, '.' | '-'));
     let number = text.value.parse::<f64>().unwrap_or_default();
-    if is_parsable && number != 0.0 && number < 1.0 && number > -(unit::MIN_UNITLESS_BYTES as f64) {
+    if is_parsable && number != 0.0 && number < 1.0 && number > -(size::MIN_UNITLESS_BYTES as f64) {
         let reason = if number < 0.0 {
             "without a unit it is in bytes"
         } else {
@@ -200,6 +203,13 @@ fn read_disk_limit(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -
             "write a size: 100GiB to use at most, -5GiB to leave free",
         );
         return Some(text.value);
+    }
+
+    let is_valid = |limit: &str| rule::validate_disk_limit(limit).is_ok();
+    if !is_valid(&text.value)
+        && let Some(limit) = size::to_moosefs_spelling(&text.value).filter(|limit| is_valid(limit))
+    {
+        return Some(limit);
     }
 
     let limit = reader.read_valid_text(tree, label, rule::validate_disk_limit)?;

@@ -83,13 +83,10 @@ impl RawTenant {
         let trashtime = f
             .key(
                 "trashtime",
-                "how long deleted files stay in the trash: seconds, or 36h, 7d; default: inherited \
-                 from the parent directory",
+                "how long deleted files stay in the trash, e.g. 7d; default: inherited from the \
+                 parent directory",
             )
-            .read_with(
-                ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 4_294_967_295)]),
-                read_trashtime,
-            );
+            .read_with(ValueShape::duration(duration::LONG_TERM), read_trashtime);
         let quota = Self::read_quota(f);
 
         let clients = f
@@ -167,23 +164,11 @@ impl RawTenant {
 
     /// Reads the key `quota`, which must leave room for one chunk.
     fn read_quota(f: &mut FieldReader<'_, '_>) -> Option<Located<u64>> {
-        let quota = f
-            .key(
-                "quota",
-                "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be used; \
-                 the export of / needs the option `admin`",
-            )
+        let about = "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be \
+                     used; the export of / needs the option `admin`";
+        f.key("quota", about)
             .warn_if_empty("the tenant can fill the cluster")
-            .read_with(ValueShape::Size, ValueReader::read_size);
-        if let Some(small) = quota.as_ref().filter(|q| q.value < CHUNK_WITH_HEADER_BYTES) {
-            f.reader.error(
-                small.at,
-                "with this quota nothing could be written",
-                "before each write MooseFS needs free space for a whole chunk (64 MiB and its \
-                 header): set the quota 64 MiB higher than the data",
-            );
-        }
-        quota
+            .read_with(ValueShape::Size, read_quota)
     }
 }
 
@@ -202,44 +187,39 @@ impl Tenant {
     }
 }
 
+/// Reads a quota, and explains why it cannot be smaller than a chunk.
+fn read_quota(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Located<u64>> {
+    let size = tree.untagged_text().and_then(|text| SizeRule::POSITIVE.parse(text).ok());
+    if size.is_some_and(|size| size.value < CHUNK_WITH_HEADER_BYTES) {
+        reader.error(
+            tree.at,
+            "with this quota nothing could be written",
+            "before each write MooseFS needs free space for a whole chunk (64 MiB and its \
+             header): set the quota 64 MiB higher than the data",
+        );
+        return None;
+    }
+    reader.read_size(
+        tree,
+        label,
+        SizeRule { smallest: CHUNK_WITH_HEADER_BYTES, ..SizeRule::POSITIVE },
+    )
+}
+
 /// Reads a trash time in seconds, rounded up to whole hours as the master does. A time longer than
 /// the master can store is capped with a warning, because existing inventories may have one and
 /// their clusters work.
 fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Option<u32> {
-    let text = reader.read_text(tree, "trash time")?;
-    let Some(seconds) = unit::parse_trashtime(&text.value) else {
-        reader.error(
-            text.at,
-            format!("trash time {:?} is not a duration", text.value),
-            "write seconds, 36h, 7d or 2w, at most 2730d",
-        );
-        return None;
-    };
-
-    if seconds > unit::MAX_TRASHTIME_SECS {
+    let time = reader.read_duration(tree, "trash time", duration::LONG_TERM)?.value;
+    if time > duration::MAX_TRASHTIME {
+        let text = tree.untagged_text().unwrap_or_default();
         reader.diagnostics.warn(
-            text.at,
-            format!("trash time {:?} exceeds the MooseFS maximum: 2730d is used", text.value),
+            tree.at,
+            format!("trash time {text:?} exceeds the MooseFS maximum: 2730d is used"),
             "write 2730d",
         );
     }
-
-    if unit::is_missing_time_unit(&text.value) {
-        let message = format!(
-            "trash time {seconds} has no unit: it is {seconds} seconds, and MooseFS keeps deleted \
-             files for an hour"
-        );
-        reader.diagnostics.warn(
-            text.at,
-            message,
-            format!("write {seconds}d for days, {seconds}h for hours, or 1h"),
-        );
-    }
-
-    if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&text.value) {
-        reader.diagnostics.warn(text.at, warning, advice);
-    }
-    Some(seconds.min(unit::MAX_TRASHTIME_SECS).div_ceil(3600) * 3600)
+    time.min(duration::MAX_TRASHTIME).as_secs().next_multiple_of(3600).try_into().ok()
 }
 
 /// Reads octal permissions, and points out a value that appears to have been converted to decimal.

@@ -32,8 +32,9 @@ impl VipCommand {
              where ARP cannot move it",
         );
         let run = run.secret(rule::validate_shell_command);
-        let timeout =
-            f.key("command_timeout", "timeout for one run of `command`; default 30s").duration();
+        let timeout = f
+            .key("command_timeout", "timeout for one run of `command`; default 30s")
+            .duration(TIMEOUT);
         Some(Self {
             run: run?,
             timeout_seconds: timeout.map_or(30, |timeout| timeout.as_secs().max(1)),
