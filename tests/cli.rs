@@ -225,7 +225,7 @@ fn arguments_are_validated_before_any_node_is_contacted() {
         ("remove-cluster --unsafe prod", "--unsafe prod: the cluster of this inventory is"),
         (
             "trash empty --older-than 7 --yes",
-            "--older-than 7: the time has no unit\nhint: write 7d for days",
+            "--older-than 7: the number has no unit\nhint: write 7d for days",
         ),
         ("trash purge *.iso —until 1d --yes", "—until begins with a long dash"),
         ("maintenance on nope", "\"nope\" is no"),
@@ -245,7 +245,7 @@ fn arguments_are_validated_before_any_node_is_contacted() {
         ("backup-meta --to HERE/backups --local", "--local"),
         ("backup-meta --to HERE/backups --on node1", "--on"),
         ("backup-meta", "--to"),
-        ("grow --size lots", "--size lots|40GiB"),
+        ("grow --size lots", "--size lots|20GiB"),
         ("grow --disk sdc", "--disk sdc|node1:/dev/sdc"),
         ("grow --disk node1:/dev/sdc", "no disk given for node2"),
         ("grow --disk /dev/sdc --disk /dev/sdd", "a second disk for node1"),

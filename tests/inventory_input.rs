@@ -245,9 +245,9 @@ fn sizes_and_rates_need_their_unit() {
     );
 
     let diagnostics =
-        parse_inventory(&example_with("drbd:\n", "drbd:\n  resync_rate: 400MB\n")).unwrap_err();
+        parse_inventory(&example_with("drbd:\n", "drbd:\n  resync_rate: 400Mb\n")).unwrap_err();
     assert!(
-        diagnostics.contains("unsafe resync_rate \"400MB\"\n  hint: write a rate with its unit"),
+        diagnostics.contains("resync_rate 400Mb is ambiguous\n  hint: write 400MiB or 400Mbit"),
         "{diagnostics}"
     );
 

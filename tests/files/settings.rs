@@ -153,7 +153,9 @@ fn a_trash_time_without_a_unit_causes_a_warning() {
     let cluster = MooseFsSandbox::start();
     let (status, _, err) = cluster.run_mfsctl(&["trashtime", "set", "7", "/"]);
     assert!(
-        status == 0 && err.contains("7 has no unit: it is 7 seconds") && err.contains("with 7d"),
+        status == 0
+            && err.contains("7 has no unit: it is 7 seconds")
+            && err.contains("write 7d for days"),
         "{err}"
     );
     assert_eq!(

@@ -225,11 +225,12 @@ mod tests {
     fn mistakes_are_refused_with_their_line_and_advice() {
         let snapshot = |keys: &str| format!("{{schedule: daily, keep: 2, {keys}}}");
         for (jobs, expected) in [
-            ("{backup: '20 * * * *'}", "`daily 02:30`"),
-            ("{backup: {test_restore: no}}", "`weekly sun 02:30`"),
-            ("{verify: monthly 31}", "`monthly 15 02:30`"),
+            ("{backup: '60 * * * *'}", "`daily 02:30`"),
+            ("{backup: {test_restore: sometimes}}", "`weekly sun 02:30`"),
+            ("{verify: monthly 31}", "`monthly 28 02:40`"),
             ("{backup: {keep: {daily: -1}}}", "`keep: {hourly: 24"),
-            ("{backup: {keep: 7d}}", "`keep: {hourly: 24"),
+            ("{backup: {keep: 1y}}", "`keep: {hourly: 24"),
+            ("{backup: {keep: 6m}}", "`keep: {monthly: 6}` for months, or 6min"),
             ("{backup: {keep: {daily: 0}}}", "keeps nothing"),
             ("{backup: {nodes: []}}", "no node stores"),
             ("{backup: {nodes: [m3]}}", "unknown node"),
