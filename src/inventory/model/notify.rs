@@ -5,6 +5,8 @@ use super::*;
 
 /// The maximum number of mail recipients. Each of them gets a separate mail.
 const MAX_RECIPIENTS: usize = 16;
+/// The port on which a mail server expects TLS from the first byte.
+const IMPLICIT_TLS_PORT: u16 = 465;
 
 /// The recipients and channels of the alerts that the masters send.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -234,15 +236,20 @@ impl SmtpAccount {
         let from = f.required_key("from", "sender address").text(rule::validate_mail_address);
         let port = f.key("port", "port; default 25, 587 or 465, depending on `security`").port();
         let security = f
-            .key("security", "starttls (default), tls, or none: unencrypted")
+            .key(
+                "security",
+                "starttls, tls, or none: unencrypted; default tls on port 465, else starttls",
+            )
             .one_of(&["none", "starttls", "tls"]);
-        let security = security.unwrap_or("starttls");
+        let security =
+            security.unwrap_or(if port == Some(IMPLICIT_TLS_PORT) { "tls" } else { "starttls" });
+        warn_about_unusual_security(f, port, security);
 
         // RFC 6409 and RFC 8314 define the submission ports for STARTTLS and implicit TLS. Without
         // encryption, the relay port is used.
         let default_port = match security {
             "none" => 25,
-            "tls" => 465,
+            "tls" => IMPLICIT_TLS_PORT,
             _ => 587,
         };
         let user = f
@@ -281,4 +288,18 @@ impl SmtpAccount {
             from: from?,
         })
     }
+}
+
+/// Warns if a well-known port is combined with the kind of encryption that it does not offer.
+fn warn_about_unusual_security(f: &mut FieldReader<'_, '_>, port: Option<u16>, security: &str) {
+    let (port, usual) = match (port, security) {
+        (Some(IMPLICIT_TLS_PORT), "starttls" | "none") => (IMPLICIT_TLS_PORT, "tls"),
+        (Some(port @ (25 | 587)), "tls") => (port, "starttls"),
+        _ => return,
+    };
+    f.reader.diagnostics.warn(
+        f.position_of("security"),
+        format!("mail servers expect {usual} on port {port}, so alerts would probably not be sent"),
+        format!("write `security: {usual}`"),
+    );
 }
