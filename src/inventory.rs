@@ -31,6 +31,7 @@ pub mod schema;
 pub mod secret;
 pub mod select;
 pub mod setting;
+mod shell_quotes;
 pub mod source;
 pub mod starter;
 pub mod stored_secret;

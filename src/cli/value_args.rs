@@ -1,9 +1,11 @@
 //! Connects the [grammars of values](crate::inventory::value) to the command line. Start with
 //! [`accept_argument`].
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use crate::error::{Error, Result, quote_if_needed};
+use crate::inventory::rule::parse_host_address;
 use crate::inventory::value::duration::{DAY, DurationRule, MINUTE, SECOND};
 use crate::inventory::value::{Parsed, ValueError, ValueResult};
 use crate::report;
@@ -49,6 +51,20 @@ pub fn seconds_parser(
 /// Parses a duration of at least one minute and at most one day.
 pub fn parse_duration_arg(text: &str) -> std::result::Result<Duration, ValueError> {
     duration_parser(DurationRule::between(MINUTE, DAY))(text)
+}
+
+/// An IPv4 address, with the prefix length if one follows it.
+#[derive(Debug, Clone, Copy)]
+pub struct AddressArg {
+    pub address: Ipv4Addr,
+    pub prefix: Option<u8>,
+}
+
+/// Parses an address such as `10.0.0.11` or `10.0.0.11/24`.
+pub fn parse_address_arg(text: &str) -> std::result::Result<AddressArg, String> {
+    let (address, prefix) =
+        parse_host_address(text).ok_or_else(|| format!("{text:?} is not an IPv4 address"))?;
+    Ok(AddressArg { address, prefix })
 }
 
 #[cfg(test)]

@@ -8,9 +8,9 @@ mod migrate;
 mod new_pair;
 mod undo;
 
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use crate::cli::value_args::{AddressArg, parse_address_arg};
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::step::{RunOptions, StepRefusal};
@@ -58,8 +58,8 @@ pub struct AdoptArgs {
     pub masters: Vec<String>,
     /// Single master: the virtual IP; a free address, or the old master's address if that machine
     /// has another one
-    #[arg(long, value_name = "ADDRESS", requires = "hosts")]
-    pub vip: Option<Ipv4Addr>,
+    #[arg(long, value_name = "ADDRESS", requires = "hosts", value_parser = parse_address_arg)]
+    pub vip: Option<AddressArg>,
     /// Single master: an empty disk, or a volume group with free space, for the metadata; for one
     /// master as HOST:PLACE (may be repeated)
     #[arg(long, value_name = "PLACE", requires = "hosts")]

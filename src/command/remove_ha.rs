@@ -101,7 +101,7 @@ fn parse_data_directory<'a>(cluster: &Cluster, text: &'a str) -> Result<&'a str>
     let invalid =
         |rule: &str| Error::input(format!("--data-dir {}: {rule}", quote_if_needed(text)));
 
-    rule::validate_mount_path(directory).map_err(invalid)?;
+    rule::validate_metadata_path(directory).map_err(invalid)?;
     if relative_path(directory, &cluster.mount_point).is_some() {
         return Err(invalid(
             "this is on the replicated volume, which will not be mounted any more",

@@ -207,10 +207,10 @@ impl DiagnosticCollector {
         self.diagnostics.into_iter().map(|(_, diagnostic)| diagnostic).collect()
     }
 
-    /// Records an error or warning after truncating its message and hint.
+    /// Records an error or warning after masking and truncating its message and hint.
     fn record(&mut self, at: SourcePosition, message: String, hint: String, warning: bool) {
-        let diagnostic =
-            self.build_diagnostic(at, truncate_message(message), truncate_message(hint), warning);
+        let [message, hint] = [message, hint].map(mask_password_option).map(truncate_message);
+        let diagnostic = self.build_diagnostic(at, message, hint, warning);
         self.insert(at, diagnostic);
     }
 
@@ -245,6 +245,18 @@ impl DiagnosticCollector {
         if *count <= MAX_DIAGNOSTICS {
             self.diagnostics.push((at, diagnostic));
         }
+    }
+}
+
+/// Cuts a text off at the value of an option such as `mfspassword=`. A line from fstab or
+/// mfsexports.cfg may be pasted anywhere, and a message then quotes it as an invalid value.
+fn mask_password_option(text: String) -> String {
+    let value_starts = ["password=", "md5pass="]
+        .into_iter()
+        .filter_map(|option| Some(text.find(option)? + option.len()));
+    match value_starts.min() {
+        Some(start) => format!("{}…", &text[..start]),
+        None => text,
     }
 }
 

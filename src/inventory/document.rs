@@ -193,7 +193,7 @@ impl InventoryDocument {
                 "mount_point",
                 "where the metadata volume is mounted on the active master; default /data/drbd",
             )
-            .text(rule::validate_mount_path);
+            .text(rule::validate_metadata_path);
         let preferred = f
             .key(
                 "preferred",

@@ -59,10 +59,17 @@ pub fn read_mapping<'a, T>(
     read_fields: impl FnOnce(&mut FieldReader<'_, 'a>) -> T,
 ) -> (T, SectionSchema) {
     let line = tree.ok().and_then(|tree| {
-        Some((tree.at, native_line::convert_native_line(name, tree.untagged_text()?)?))
+        Some((tree, native_line::convert_native_line(name, tree.untagged_text()?)?))
     });
-    if let Some((at, (file, mapping))) = line {
-        reader.error(at, format!("{label} uses the syntax of {file}"), format!("write {mapping}"));
+    if let Some((tree, (file, mapping))) = line {
+        let at = tree.at;
+        // Inside brackets, YAML ends the value at the first comma, so options would be missing.
+        let hint = if reader.is_cut_by_comma(tree) {
+            "put quotes around the whole line to see its equivalent".to_owned()
+        } else {
+            format!("write {mapping}")
+        };
+        reader.error(at, format!("{label} uses the syntax of {file}"), hint);
         return self::read_mapping(reader, (name, shorthand_key), label, Err(at), read_fields);
     }
 

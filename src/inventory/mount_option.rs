@@ -20,6 +20,8 @@ pub enum MountForm {
 enum MountOptionProperty {
     /// mfsctl manages the option, so it is not allowed in `options:`. Holds what to write instead.
     Managed(&'static str),
+    /// The option gives the export's password, or a file that may hold it.
+    Password,
     /// mfsctl writes the option anyway, or it is the default, so the inventory need not list it.
     Implied,
     /// The option only matters at boot, so changing it does not justify unmounting a mount that is
@@ -30,17 +32,25 @@ enum MountOptionProperty {
     /// mount.fuse removes the option, but mount.moosefs passes it on, so it fails in the nfs form.
     RejectedInNfsForm,
 }
-use MountOptionProperty::{BootOnly, Implied, Managed, RejectedByFuse, RejectedInNfsForm};
+use MountOptionProperty::{
+    BootOnly, Implied, Managed, Password, RejectedByFuse, RejectedInNfsForm,
+};
 
 /// The options that mfsctl does not simply pass on to mfsmount.
 const SPECIAL_OPTIONS: &[(&str, &[MountOptionProperty])] = &[
-    ("mfspassword", &[Managed("write `password:`, which keeps it out of fstab")]),
-    ("mfsmd5pass", &[Managed("write `password:`, which keeps it out of fstab")]),
+    ("mfspassword", &[Managed("write `password:`, which keeps it out of fstab"), Password]),
+    ("mfsmd5pass", &[Managed("write `password:`, which keeps it out of fstab"), Password]),
     (
         "mfspassfile",
-        &[Managed("write `password:`; some versions drop the last character of that file")],
+        &[
+            Managed("write `password:`; some versions drop the last character of that file"),
+            Password,
+        ],
     ),
-    ("mfscfgfile", &[Managed("write `password:`; mfsctl then creates the password file")]),
+    (
+        "mfscfgfile",
+        &[Managed("write `password:`; mfsctl then creates the password file"), Password],
+    ),
     ("mfsmaster", &[Managed("mounts always use the vip's name")]),
     ("mfsport", &[Managed("write `port:`")]),
     ("mfssubfolder", &[Managed("write `folder:`")]),
@@ -74,6 +84,11 @@ fn option_properties(name: &str) -> &'static [MountOptionProperty] {
 /// unmanaged mount.
 pub fn is_implied_option(name: &str) -> bool {
     option_properties(name).contains(&Implied)
+}
+
+/// Returns whether a mount option gives a password.
+pub fn gives_password(name: &str) -> bool {
+    option_properties(name).contains(&Password)
 }
 
 /// Removes the options that only matter at boot from an fstab line.

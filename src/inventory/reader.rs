@@ -307,16 +307,24 @@ impl<'a> ValueReader<'a> {
         self.read_text(tree, label).map(|text| self.resolve_path(&text.value))
     }
 
+    /// Returns whether an unquoted value is followed by a comma without a space, which was probably
+    /// meant as a part of it.
+    pub fn is_cut_by_comma(&self, tree: &YamlNode) -> bool {
+        let after_comma = self.rest_of_line(tree).and_then(|rest| rest.strip_prefix(','));
+        after_comma.is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
+    }
+
+    /// Returns what follows an unquoted scalar on its line.
+    fn rest_of_line(&self, tree: &YamlNode) -> Option<&'a str> {
+        let YamlValue::Scalar { text, plain: true } = &tree.kind else { return None };
+        let source = self.texts.get(tree.at.file)?.text.as_str();
+        source[tree.at.byte_offset(source)?..].strip_prefix(text.as_str())?.lines().next()
+    }
+
     /// Warns if an unquoted value is followed by a `#` that looks like a part of it, because YAML
     /// starts a comment there.
     fn warn_if_cut_by_comment(&mut self, tree: &YamlNode, label: &str) {
-        let YamlValue::Scalar { text, plain: true } = &tree.kind else { return };
-        let source = self.texts.get(tree.at.file).map_or("", |text| text.text.as_str());
-        let rest_of_line = tree
-            .at
-            .byte_offset(source)
-            .and_then(|start| source[start..].strip_prefix(text.as_str())?.lines().next());
-        if rest_of_line.is_some_and(|rest| {
+        if self.rest_of_line(tree).is_some_and(|rest| {
             rest.starts_with([' ', '\t']) && confusables::is_swallowed_value(rest.trim_start())
         }) {
             let hint = "put quotes around the whole value; for a comment, put a space after the \

@@ -9,6 +9,8 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use remote::{ConnectionTarget, ssh};
 
+use super::shell_quotes::find_unclosed_quote;
+
 /// The result of validating a string. The error states what is allowed.
 pub type ValidationResult = Result<(), &'static str>;
 
@@ -162,9 +164,8 @@ pub fn validate_path(text: &str) -> ValidationResult {
     )
 }
 
-/// Validates a mount point: a safe absolute path that is neither the root nor a system directory.
-pub fn validate_mount_path(text: &str) -> ValidationResult {
-    validate_path(text)?;
+/// Returns whether a directory is the root, or belongs to the system.
+fn is_system_directory(text: &str) -> bool {
     let system = [
         "/", "/bin", "/boot", "/dev", "/etc", "/home", "/lib", "/lib64", "/mnt", "/opt", "/proc",
         "/root", "/run", "/sbin", "/srv", "/sys", "/tmp", "/usr", "/var",
@@ -172,20 +173,45 @@ pub fn validate_mount_path(text: &str) -> ValidationResult {
     let inside = ["/dev/", "/proc/", "/sys/", "/etc/", "/boot/", "/usr/"]
         .iter()
         .any(|p| text.starts_with(p));
-    require_valid(
-        !system.contains(&text) && !inside,
-        "this directory belongs to the system: use a dedicated directory, e.g. /mnt/mfs",
-    )
+    system.contains(&text) || inside
 }
 
-/// Validates a chunk directory like [`validate_mount_path`], with a special hint for the common
-/// mistake of naming the device.
+/// Validates a safe absolute path outside the system's directories. The hint suggests `$example`.
+macro_rules! validate_dedicated_path {
+    ($text:expr, $example:literal) => {
+        validate_path($text).and(require_valid(
+            !is_system_directory($text),
+            concat!(
+                "this directory belongs to the system: use a dedicated directory, e.g. ",
+                $example
+            ),
+        ))
+    };
+}
+
+/// Validates a mount point of MooseFS.
+pub fn validate_mount_path(text: &str) -> ValidationResult {
+    validate_dedicated_path!(text, "/mnt/mfs")
+}
+
+/// Validates the mount point of a tenant, which must differ from the default mount's.
+pub fn validate_tenant_mount_path(text: &str) -> ValidationResult {
+    validate_dedicated_path!(text, "/mnt/tenant")
+}
+
+/// Validates a directory for the master's metadata.
+pub fn validate_metadata_path(text: &str) -> ValidationResult {
+    validate_dedicated_path!(text, "/data/metadata")
+}
+
+/// Validates a directory for backups.
+pub fn validate_backup_path(text: &str) -> ValidationResult {
+    validate_dedicated_path!(text, "/var/backups/mfs")
+}
+
+/// Validates a directory for chunks.
 pub fn validate_chunk_path(text: &str) -> ValidationResult {
-    require_valid(
-        !text.starts_with("/dev/"),
-        "give both the directory and the device: {path: /mnt/mfs1, device: /dev/sdb}",
-    )?;
-    validate_mount_path(text)
+    validate_dedicated_path!(text, "/mnt/mfs1")
 }
 
 /// Validates a client's mount point like [`validate_mount_path`], but also allows `/mnt` itself,
@@ -329,6 +355,19 @@ pub fn validate_export_option(text: &str) -> ValidationResult {
     )
 }
 
+/// Parses the address of a machine, with the prefix length that `ip address` prints after it, if
+/// there is one. The first and the last address of a network belong to no machine.
+pub fn parse_host_address(text: &str) -> Option<(Ipv4Addr, Option<u8>)> {
+    let Some((address, prefix)) = text.split_once('/') else {
+        return Some((text.parse().ok()?, None));
+    };
+    let network = Ipv4Net::new(address.parse().ok()?, prefix.parse().ok()?).ok()?;
+
+    let is_reserved = network.prefix_len() < 31
+        && [network.network(), network.broadcast()].contains(&network.addr());
+    (!is_reserved && network.prefix_len() > 0).then(|| (network.addr(), Some(network.prefix_len())))
+}
+
 /// Parses a network in the notation of mfsexports.cfg and mfstopology.cfg, and returns its first
 /// and last address.
 pub fn parse_network_range(text: &str) -> Option<(u32, u32)> {
@@ -458,10 +497,13 @@ pub fn validate_password(text: &str) -> ValidationResult {
 
 /// Accepts a shell command, which may have several lines.
 pub fn validate_shell_command(text: &str) -> ValidationResult {
-    if text.trim().is_empty() || text.contains('\0') {
-        Err("write a shell command")
-    } else {
-        Ok(())
+    require_valid(!text.trim().is_empty() && !text.contains('\0'), "write a shell command")?;
+    match find_unclosed_quote(text) {
+        None => Ok(()),
+        Some('\'') => Err("the shell command has a single quote that is not closed"),
+        Some('"') => Err("the shell command has a double quote that is not closed"),
+        Some('`') => Err("the shell command has a backquote that is not closed"),
+        Some(_) => Err("the shell command has a parenthesis that is not closed"),
     }
 }
 

@@ -1,11 +1,11 @@
 //! Generates the commented inventory that `mfsctl inventory init` writes. The entry point is
 //! [`StarterInventory::render`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use super::model::NodeRole;
+use super::model::{MAX_WITNESSES, NodeRole, SUGGESTED_WITNESSES};
 use super::rule;
 
 /// The host name of the virtual IP, unless the inventory gives another.
@@ -65,6 +65,20 @@ pub fn generate_secret() -> String {
     Alphanumeric.sample_string(&mut rand::rng(), 32)
 }
 
+/// Renders the line `witnesses` of the `ha` section. It is empty unless there are too many
+/// `candidates` for all of them to be witnesses.
+pub fn render_witnesses<'a>(candidates: impl Iterator<Item = &'a str>) -> String {
+    let candidates: Vec<&str> = candidates.collect();
+    if candidates.len() <= MAX_WITNESSES {
+        return String::new();
+    }
+
+    // Neighbours in a list often share a rack.
+    let step = candidates.len().div_ceil(SUGGESTED_WITNESSES);
+    let chosen: Vec<&str> = candidates.into_iter().step_by(step).collect();
+    format!("  witnesses: [{}]   # choose them in different racks\n", chosen.join(", "))
+}
+
 impl Default for StarterInventory {
     /// Returns the reference cluster of two masters, three chunkservers and three clients.
     fn default() -> Self {
@@ -106,29 +120,25 @@ impl StarterInventory {
                     .iter()
                     .find_map(|n| describe("node name", &n.name, rule::validate_node_name(&n.name)))
             })
-            .or_else(|| {
-                nodes
-                    .iter()
-                    .enumerate()
-                    .find_map(|(at, node)| self.find_conflict(&nodes[..at], node))
-            })
+            .or_else(|| self.find_conflict(&nodes))
     }
 
-    /// Returns a message if `node` has the virtual IP as its address, or shares a name or an
-    /// address with an `earlier` node.
-    fn find_conflict(&self, earlier: &[&StarterNode], node: &StarterNode) -> Option<String> {
-        let StarterNode { name, address, .. } = node;
-        if let Some(address) = address.filter(|address| self.vip == Some(*address)) {
-            return Some(format!("the virtual IP {address} is the address of {name}"));
-        }
-        let other = earlier.iter().find(|other| {
-            other.name == *name || (address.is_some() && other.address == *address)
-        })?;
-        Some(match address {
-            Some(address) if other.name != *name => {
-                format!("{} and {name} have the same address, {address}", other.name)
+    /// Returns a message about the first node that has the virtual IP as its address, or shares a
+    /// name or an address with an earlier node.
+    fn find_conflict(&self, nodes: &[&StarterNode]) -> Option<String> {
+        let mut names = HashSet::new();
+        let mut name_by_address = HashMap::new();
+        nodes.iter().find_map(|StarterNode { name, address, .. }| {
+            if let Some(address) = address.filter(|address| self.vip == Some(*address)) {
+                return Some(format!("the virtual IP {address} is the address of {name}"));
             }
-            _ => format!("two nodes are named {name}"),
+            if !names.insert(name) {
+                return Some(format!("two nodes are named {name}"));
+            }
+
+            let address = (*address)?;
+            let other = name_by_address.insert(address, name)?;
+            Some(format!("{other} and {name} have the same address, {address}"))
         })
     }
 
@@ -147,6 +157,7 @@ impl StarterInventory {
         let name = &self.name;
         let vip_name = self.vip_name();
         let vip = self.render_vip();
+        let witnesses = render_witnesses(self.chunkservers.iter().map(|node| node.name.as_str()));
         let ssh =
             self.user.as_ref().map_or_else(String::new, |user| format!("ssh:\n  user: {user}\n"));
         let disk = match &self.disk {
@@ -172,7 +183,7 @@ impl StarterInventory {
              moosefs:\n  version: \"3.0\"          # 2.0, 3.0 or 4\n  auth: {auth}\n\n\
              # Chunkservers act as witnesses: if the masters lose contact, only the master with \
              quorum may serve.\n\
-             ha:\n  witness_secret: {witness}\n\n\
+             ha:\n  witness_secret: {witness}\n{witnesses}\n\
              repositories:\n  moosefs: official       # or distribution, or {{mirror: {{url: …, \
              key: !file key.asc}}}}\n\n\
              # Who may mount what. `.` is the trash. Without a password everybody in the network \

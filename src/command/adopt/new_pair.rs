@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::net::Ipv4Addr;
 
 use super::AdoptArgs;
+use crate::cli::value_args::parse_address_arg;
 use crate::error::{Error, Result};
 use crate::fact::conversion::is_same_host_name;
 use crate::fact::unmanaged::UnmanagedMachine;
@@ -39,7 +40,7 @@ pub fn choose_new_pair<'a>(
 ) -> Result<NewPair<'a>> {
     let is_interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     let masters = choose_masters(args, machines, old, is_interactive)?;
-    let vip = args.vip.map_or_else(|| ask_for_vip(is_interactive), Ok)?;
+    let vip = args.vip.map_or_else(|| ask_for_vip(is_interactive), |vip| Ok(vip.address))?;
 
     if let Some((name, _)) = args
         .disk
@@ -120,7 +121,7 @@ fn ask_for_vip(is_interactive: bool) -> Result<Ipv4Addr> {
         Error::input("the virtual IP is missing: it moves with the active master")
             .hint("add `--vip ADDRESS`, with a free address of the masters' network")
     })?;
-    answer.parse().map_err(|_| Error::input(format!("{answer:?} is not an IPv4 address")))
+    parse_address_arg(&answer).map(|vip| vip.address).map_err(Error::input)
 }
 
 /// Splits a value of `--disk` into its node and its place, if it names a node. The path of a disk

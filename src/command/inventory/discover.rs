@@ -16,6 +16,7 @@ use self::overview::print_discovered_hosts;
 use self::roles::assign_roles;
 use super::address::{self, AddressReason, is_in_same_network};
 use super::flags::InventoryInitArgs;
+use crate::cli::value_args::parse_address_arg;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::fact::arp::ArpProbeRequest;
@@ -55,7 +56,7 @@ pub fn discover_inventory(
     let [masters, chunkservers, clients] = assign_roles(args, &hosts, interactive)?;
     check_unique_host_names(masters.iter().map(|master| (master.name.as_str(), master.host)))?;
 
-    let vip = match args.vip {
+    let vip = match args.vip.map(|vip| vip.address) {
         Some(vip) => vip,
         None => prompt_for_vip(&masters[0], interactive)?,
     };
@@ -124,7 +125,7 @@ fn prompt_for_vip(master: &AssignedHost, interactive: bool) -> Result<Ipv4Addr> 
         ))
         .hint("add --vip ADDRESS")
     })?;
-    text.parse().map_err(|_| Error::input(format!("{text:?} is not an IPv4 address")))
+    parse_address_arg(&text).map(|vip| vip.address).map_err(Error::input)
 }
 
 /// Sends ARP probes for the virtual IP from both masters, to find out whether another host uses it.

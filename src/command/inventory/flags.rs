@@ -3,6 +3,8 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use crate::cli::value_args::{AddressArg, parse_address_arg};
+
 /// Arguments of `init`.
 #[derive(Debug, clap::Args)]
 #[allow(rustdoc::broken_intra_doc_links, reason = "help text, not Markdown")]
@@ -21,8 +23,8 @@ pub struct InventoryInitArgs {
     #[arg(long)]
     pub name: Option<String>,
     /// The virtual IP: an address that no machine has
-    #[arg(long, value_name = "ADDRESS")]
-    pub vip: Option<Ipv4Addr>,
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address_arg)]
+    pub vip: Option<AddressArg>,
     /// Disk for the metadata on both masters
     #[arg(long, value_name = "DEVICE")]
     pub disk: Option<String>,
@@ -67,9 +69,7 @@ pub struct MachineArg {
 pub fn parse_machine_arg(text: &str) -> std::result::Result<MachineArg, String> {
     let (name, address) =
         text.split_once('=').map_or((text, None), |(name, address)| (name, Some(address.trim())));
-    let address = address
-        .map(|a| a.parse().map_err(|_| format!("{a:?} is not an IPv4 address")))
-        .transpose()?;
+    let address = address.map(parse_address_arg).transpose()?.map(|arg| arg.address);
     match name.trim() {
         "" => Err("write NAME=ADDRESS".to_owned()),
         name => Ok(MachineArg { name: name.to_owned(), address }),
@@ -84,6 +84,7 @@ mod tests {
     fn whitespace_around_names_and_addresses_is_ignored() {
         let a = MachineArg { name: "a".to_owned(), address: Some(Ipv4Addr::new(10, 0, 0, 11)) };
         assert_eq!(parse_machine_arg(" a = 10.0.0.11 ").unwrap(), a);
+        assert_eq!(parse_machine_arg("a=10.0.0.11/24").unwrap(), a);
         assert_eq!(parse_machine_arg("a").unwrap().address, None);
         assert!(
             parse_machine_arg("=10.0.0.11").is_err()

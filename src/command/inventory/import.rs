@@ -58,10 +58,14 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
             .collect()
     };
 
+    let first_master = machines.iter().find(|machine| machine.roles.contains(&NodeRole::Master));
+    let prefix =
+        args.vip.and_then(|vip| vip.prefix).or(first_master.and_then(|master| master.prefix));
+
     Ok(StarterInventory {
         name: args.name.clone().unwrap_or_else(|| "mfs".to_owned()),
-        vip: args.vip.or(listed_vip),
-        prefix: 24,
+        vip: args.vip.map(|vip| vip.address).or(listed_vip),
+        prefix: prefix.unwrap_or(24),
         disk: args.disk.clone(),
         masters: members(|roles| roles.contains(&NodeRole::Master)),
         chunkservers: members(|roles| {
@@ -125,7 +129,7 @@ fn is_vip_entry(args: &InventoryInitArgs, entry: &ImportedMachine) -> bool {
         return false;
     };
     let mut named = [&args.masters, &args.chunkservers, &args.clients].into_iter().flatten();
-    args.vip.is_none_or(|vip| vip == address)
+    args.vip.is_none_or(|vip| vip.address == address)
         && !named.any(|flag| flag.name == entry.name || flag.name == address.to_string())
 }
 
@@ -150,18 +154,19 @@ fn assign_imported_roles(
             }
         }
         for MachineArg { name, address } in named {
-            let known: Vec<String> = machines.iter().map(|machine| machine.name.clone()).collect();
-            let matches_name = |machine: &&mut ImportedMachine| {
+            let named_address = name.parse().ok();
+            let is_named = |machine: &ImportedMachine| {
                 machine.name == *name
-                    || machine
-                        .address
-                        .is_some_and(|known_address| known_address.to_string() == *name)
+                    || (named_address.is_some() && machine.address == named_address)
             };
-            let machine = machines.iter_mut().find(matches_name).ok_or_else(|| {
-                let known: Vec<&str> = known.iter().map(String::as_str).collect();
+            let index = machines.iter().position(is_named).ok_or_else(|| {
+                let known: Vec<&str> =
+                    machines.iter().map(|machine| machine.name.as_str()).collect();
                 Error::input(format!("{name:?} is not one of the machines in the file"))
                     .hint(format!("the machines are {}", format_word_list(&known)))
             })?;
+
+            let machine = &mut machines[index];
             machine.address = address.or(machine.address);
             machine.roles.insert(role);
         }

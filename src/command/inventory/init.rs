@@ -133,7 +133,8 @@ fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
         return Err(Error::input("--chunkservers and --clients need --masters and --vip"));
     }
 
-    starter.vip = args.vip.or(starter.vip);
+    starter.vip = args.vip.map(|vip| vip.address).or(starter.vip);
+    starter.prefix = args.vip.and_then(|vip| vip.prefix).unwrap_or(starter.prefix);
     starter.name = args.name.clone().unwrap_or(starter.name);
     starter.disk = args.disk.clone().or(starter.disk);
     Ok(starter)

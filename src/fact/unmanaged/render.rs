@@ -8,6 +8,7 @@ use crate::inventory::model::{
     ChunkDisk, ClientMount, DaemonSettings, ExportRule, MountForm, NodeRole,
 };
 use crate::inventory::secret::Secret;
+use crate::inventory::starter::render_witnesses;
 
 /// Formats `text` as a YAML scalar, quoted if YAML would otherwise read it differently.
 fn yaml_string(text: &str) -> String {
@@ -213,12 +214,18 @@ pub fn render_inventory(
         let _ = write!(text, "\nkeepalived:\n  router_id: {router}\n");
     }
 
+    let witnesses = draft.nodes.iter().filter(|node| {
+        let has_role = |role| node.roles.contains(&role);
+        !has_role(NodeRole::Master)
+            && (has_role(NodeRole::Chunkserver) || has_role(NodeRole::Metalogger))
+    });
     let _ = write!(
         text,
         "\n\
          # Chunkservers vote which master may serve when the masters lose each other.\n\
-         ha:\n  witness_secret: {}\n",
-        yaml_string(witness_secret)
+         ha:\n  witness_secret: {}\n{}",
+        yaml_string(witness_secret),
+        render_witnesses(witnesses.map(|node| node.name.as_str()))
     );
     let _ = write!(text, "\nrepositories:\n  moosefs: {}\n\nexports:\n", draft.package_source);
     draft.exports.iter().for_each(|e| text.push_str(&format!("  - {}\n", render_export(e))));

@@ -11,9 +11,14 @@ use crate::inventory::diagnostic::{DiagnosticCollector, Located, SourcePosition}
 use crate::inventory::document::InventoryDocument;
 use crate::inventory::layout::moosefs::CLIENT_PORT;
 use crate::inventory::merge::{self, MergedNode};
-use crate::inventory::model::{LocatedSettings, NodeRole, VirtualIp};
+use crate::inventory::model::{
+    LocatedSettings, MAX_WITNESSES, NodeRole, SUGGESTED_WITNESSES, VirtualIp,
+};
 use crate::inventory::reader::did_you_mean;
 use crate::inventory::suggest::format_word_list;
+
+const ONE_CHUNKSERVER_PER_MACHINE: &str = "several chunkserver processes on one machine are not \
+                                           supported, so list all its disks in one node";
 
 /// Checks that node names and addresses are unique, and that the virtual IP is unused and lies in
 /// the masters' network.
@@ -44,14 +49,23 @@ fn check_unique_addresses<'n>(
     diagnostics: &mut DiagnosticCollector,
 ) -> BTreeMap<Ipv4Addr, (&'n str, SourcePosition)> {
     let mut by_address: BTreeMap<Ipv4Addr, (&str, SourcePosition)> = BTreeMap::new();
+    let mut chunkserver_addresses = HashSet::new();
     for node in nodes {
         let Some(address) = &node.written.address else { continue };
+        let is_second_chunkserver =
+            node.has_role(NodeRole::Chunkserver) && !chunkserver_addresses.insert(address.value);
+        let hint = if is_second_chunkserver {
+            format!("give each machine its own address; {ONE_CHUNKSERVER_PER_MACHINE}")
+        } else {
+            "give each node its own address".to_owned()
+        };
+
         if let Some((other, at)) = by_address.insert(address.value, (node.name(), address.at)) {
             let place = diagnostics.format_position(at, address.at);
             diagnostics.error(
                 address.at,
                 format!("{} is also the address of node {other:?} ({place})", address.value),
-                "give each node its own address",
+                hint,
             );
         }
     }
@@ -167,14 +181,22 @@ pub fn check_distinct_machines(nodes: &[MergedNode<'_>], diagnostics: &mut Diagn
             && same.iter().any(|n| n.layer.ssh.host.is_some())
         {
             let names: Vec<&str> = same.iter().map(|n| n.name()).collect();
+            let chunkservers = same.iter().filter(|n| n.has_role(NodeRole::Chunkserver)).count();
+            let mut hint =
+                "merge them into one node, or give each its own `ssh: {host: …}`; for a \
+                            jump host, use `ssh: {jump: …}`"
+                    .to_owned();
+            if chunkservers > 1 {
+                hint += &format!("; {ONE_CHUNKSERVER_PER_MACHINE}");
+            }
+
             diagnostics.warn(
                 second.position(),
                 format!(
                     "mfsctl connects to one machine, {host}, for several nodes: {}",
                     format_word_list(&names)
                 ),
-                "merge them into one node, or give each its own `ssh: {host: …}`; for a jump host, \
-                 use `ssh: {jump: …}`",
+                hint,
             );
         }
     }
@@ -367,8 +389,8 @@ pub fn check_priorities(
     }
 }
 
-/// Checks that the witnesses exist, are not masters and have a secret. Warns if there are none, or
-/// if an even number above two is listed.
+/// Checks that the witnesses exist, are not masters, are not too many and have a secret. Warns if
+/// there are none, or if an even number above two is listed.
 pub fn check_witnesses(
     doc: &InventoryDocument,
     names: &NodesByName<'_>,
@@ -400,7 +422,14 @@ pub fn check_witnesses(
     if names.is_empty() || names.values().any(|n| n.layer.has_invalid_roles) {
         return;
     }
-    if witnesses.is_empty() {
+    if witnesses.len() > MAX_WITNESSES {
+        let message = format!("{} witnesses exceed the limit of {MAX_WITNESSES}", witnesses.len());
+        let hint = format!(
+            "name a few in different racks, as in `witnesses: [{}]` under ha",
+            witnesses[..SUGGESTED_WITNESSES].join(", ")
+        );
+        diagnostics.error(at, message, hint);
+    } else if witnesses.is_empty() {
         let message = "no witnesses: there is no automatic failover when the active master fails";
         diagnostics.warn(at, message, "add a chunkserver or a metalogger that is not a master");
     } else if !written.is_empty() && witnesses.len() > 2 && witnesses.len().is_multiple_of(2) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::machine::{ImportedMachine, MachineList, choose_node_name};
+use super::machine::{ImportedMachine, MachineList, choose_node_name, prefix_of};
 use super::problem::{ImportError, MAX_MACHINES};
 use crate::inventory::model::NodeSshConfig;
 use crate::inventory::rule;
@@ -27,8 +27,15 @@ pub(super) fn words_of(line: &str) -> impl Iterator<Item = &str> {
     words.map(|word| word.trim_matches(['"', '\'', '`', '-'])).filter(|word| !word.is_empty())
 }
 
-/// Parses `[user@]ADDRESS[:port]`, and an IPv6 address with its zone.
+/// Parses `[user@]ADDRESS[:port]`, an address with its prefix length, and an IPv6 address with its
+/// zone.
 pub(super) fn parse_address(word: &str) -> Option<(IpAddr, NodeSshConfig)> {
+    if let Some((address, _)) = rule::parse_host_address(word) {
+        return Some((address.into(), NodeSshConfig::default()));
+    }
+    if let Ok(network) = word.parse::<ipnet::Ipv6Net>() {
+        return Some((network.addr().into(), NodeSshConfig::default()));
+    }
     if let Ok(address) = word.split('%').next()?.parse() {
         return Some((address, NodeSshConfig::default()));
     }
@@ -85,7 +92,8 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
             _ => {}
         }
 
-        for (address, ssh) in addresses.into_iter().filter_map(parse_address) {
+        for word in addresses {
+            let Some((address, ssh)) = parse_address(word) else { continue };
             match address {
                 IpAddr::V4(address) if known.contains(&address) => repeated.push(number),
                 IpAddr::V4(address)
@@ -101,6 +109,7 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
                     list.machines.push(ImportedMachine {
                         name,
                         address: Some(address),
+                        prefix: prefix_of(word),
                         ssh,
                         ..ImportedMachine::default()
                     });

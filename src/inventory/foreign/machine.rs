@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use remote::ConnectionTarget;
+
 use super::ansible::AnsibleHost;
 use super::roles::roles_by_group;
 use crate::inventory::model::{NodeRole, NodeSshConfig};
@@ -21,6 +23,8 @@ pub struct MachineList {
 pub struct ImportedMachine {
     pub name: String,
     pub address: Option<Ipv4Addr>,
+    /// The prefix length that follows the address.
+    pub prefix: Option<u8>,
     pub ssh: NodeSshConfig,
     /// The roles according to its groups or its row.
     pub roles: BTreeSet<NodeRole>,
@@ -67,8 +71,9 @@ fn import_ansible_host(
     };
 
     let named = rule::parse_ssh_destination(&host.name).ok();
-    let destination = take("host", |destination| rule::parse_ssh_destination(destination).is_ok())
-        .and_then(|destination| rule::parse_ssh_destination(&destination).ok());
+    let written_host = take("host", |host| parse_destination(host).is_some());
+    machine.prefix = written_host.as_deref().and_then(prefix_of);
+    let destination = written_host.as_deref().and_then(parse_destination);
     if let Some(destination) = destination.or(named.clone()) {
         machine.address = destination.host.parse().ok();
         machine.ssh.host = (machine.address.is_none() && destination.host != host.name)
@@ -98,6 +103,17 @@ fn import_ansible_host(
     machine.roles =
         host.groups.iter().filter_map(|group| roles.get(group)).flatten().copied().collect();
     machine
+}
+
+/// Parses an SSH destination, which may be an address with its prefix length.
+fn parse_destination(text: &str) -> Option<ConnectionTarget> {
+    let address = rule::parse_host_address(text).map(|(address, _)| address.to_string());
+    rule::parse_ssh_destination(address.as_deref().unwrap_or(text)).ok()
+}
+
+/// Returns the prefix length of an address such as `10.0.0.11/24`.
+pub(super) fn prefix_of(address: &str) -> Option<u8> {
+    rule::parse_host_address(address)?.1
 }
 
 /// Returns the first valid node name, or its first label if that is listed too. Without any, it

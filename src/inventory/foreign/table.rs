@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::list::{parse_address, words_of};
-use super::machine::{ImportedMachine, MachineList, choose_node_name};
+use super::machine::{ImportedMachine, MachineList, choose_node_name, prefix_of};
 use super::problem::{ImportError, MAX_MACHINES};
 use super::roles::roles_in_cell;
 use crate::inventory::rule;
@@ -251,6 +251,7 @@ fn read_machine(
         ImportError::new(line, format!("the {column} in this row is invalid"), hint)
     };
     let name = name.filter(|name| Some(*name) != address);
+    let prefix = address.and_then(prefix_of);
     let Some((IpAddr::V4(address), mut ssh)) =
         address.and_then(parse_address).filter(|(address, _)| !address.is_loopback())
     else {
@@ -271,7 +272,7 @@ fn read_machine(
 
     let name = choose_node_name(name.as_slice(), Some(address)).unwrap_or_default();
     let mut machine =
-        ImportedMachine { name, address: Some(address), ssh, ..ImportedMachine::default() };
+        ImportedMachine { name, address: Some(address), prefix, ssh, ..ImportedMachine::default() };
     for roles in roles
         .unwrap_or_default()
         .split([',', ';', '+', '/'])

@@ -3,6 +3,10 @@
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
 
+/// The most witnesses that the HA agent can count.
+pub const MAX_WITNESSES: usize = 128;
+/// How many witnesses are chosen in a cluster with more candidates than [`MAX_WITNESSES`].
+pub const SUGGESTED_WITNESSES: usize = 5;
 /// The default and minimum of `ha.tolerated_silence`.
 const DEFAULT_TOLERATED_SILENCE: Duration = Duration::from_secs(1);
 /// The maximum of `ha.tolerated_silence`, which is that of DRBD's `ping-timeout`.

@@ -123,7 +123,7 @@ impl BackupSchedule {
 
         let directory = f
             .key("directory", "backup directory on each backup node; default /var/backups/mfs")
-            .text(rule::validate_mount_path);
+            .text(rule::validate_backup_path);
         let keep = f
             .key("keep", "which backups each node keeps; default 24 hourly, 7 daily and 4 weekly")
             .retention(schedule.unwrap_or(Schedule::HOURLY));

@@ -143,7 +143,7 @@ impl ChunkDisk {
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
         let path = f
             .required_key("path", "directory, e.g. /mnt/mfs1")
-            .located_text(rule::validate_chunk_path);
+            .read_with(ValueShape::Text, read_chunk_path);
         let limit = f
             .key("limit", "limit as in mfshdd.cfg: 100GiB (use at most), -5GiB (leave free)")
             .read_with(ValueShape::Text, read_disk_limit);
@@ -178,6 +178,25 @@ impl ChunkDisk {
             Self { path, limit, mark, device, lvm, fs: fs.unwrap_or("xfs").to_owned() },
             at,
         ))
+    }
+}
+
+/// Reads the directory of a chunk disk, with a special hint for the common mistake of naming the
+/// device.
+fn read_chunk_path(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<Located<String>> {
+    match tree.untagged_text().filter(|text| rule::validate_device_path(text).is_ok()) {
+        Some(device) => {
+            let hint = format!(
+                "give both the directory and the device: {{path: /mnt/mfs1, device: {device}}}"
+            );
+            reader.error(tree.at, format!("{label} {device} is a device"), hint);
+            None
+        }
+        None => reader.read_valid_text(tree, label, rule::validate_chunk_path),
     }
 }
 

@@ -95,7 +95,7 @@ impl RawTenant {
             .unwrap_or_default();
         let mount = f
             .key("mount", "mount point on the tenant's clients; default /mnt/NAME")
-            .located_text(rule::validate_mount_path);
+            .located_text(rule::validate_tenant_mount_path);
         let form = MountForm::read(f);
 
         let name = name?;

@@ -56,6 +56,7 @@ impl VirtualIp {
                  addresses; default 24",
             )
             .int(1, 32);
+        let prefix = merge_address_prefix(f, prefix);
 
         let interface = "interface on the masters; default: the one that carries the node's own \
                          address";
@@ -80,28 +81,41 @@ impl VirtualIp {
     }
 }
 
-/// Reads an IPv4 address that a machine can have. Loopback, unspecified, multicast and broadcast
-/// addresses are errors.
+/// Returns the prefix length from the key `prefix`, or else from the end of the address. Two
+/// different lengths are an error.
+fn merge_address_prefix(f: &mut FieldReader<'_, '_>, prefix: Option<u8>) -> Option<u8> {
+    let address = f.get("address").and_then(YamlNode::untagged_text);
+    let in_address = address.and_then(rule::parse_host_address).and_then(|(_, prefix)| prefix);
+
+    if let Some((prefix, in_address)) = prefix.zip(in_address).filter(|(a, b)| a != b) {
+        let message = format!("vip prefix {prefix} contradicts the address's /{in_address}");
+        f.reader.error(f.position_of("prefix"), message, "remove one of the two");
+    }
+    prefix.or(in_address)
+}
+
+/// Reads an IPv4 address that a machine can have, and drops its prefix length. Loopback,
+/// unspecified, multicast and broadcast addresses are errors.
 pub fn read_host_address(
     reader: &mut ValueReader<'_>,
     tree: &YamlNode,
     label: &str,
 ) -> Option<Located<Ipv4Addr>> {
     let text = reader.read_text(tree, label)?;
-    let Ok(address) = text.value.parse::<Ipv4Addr>() else {
-        let hint = match text.value.split_once('/') {
-            Some((address, prefix)) if address.parse::<Ipv4Addr>().is_ok() => {
-                format!("write {address} only; the prefix {prefix} belongs to vip.prefix")
-            }
+    let Some((address, _)) = rule::parse_host_address(&text.value) else {
+        let numbers: Option<Vec<u8>> = text.value.split('.').map(|n| n.parse().ok()).collect();
+        let hint = match numbers.as_deref() {
             // Some programs read `010` as octal 8.
-            _ if text.value.split('.').filter(|n| n.parse::<u8>().is_ok()).count() == 4 => {
-                "write the numbers without leading zeros: 172.16.0.41, not 172.016.000.041"
-                    .to_owned()
+            Some(&[a, b, c, d]) => {
+                format!("leave out the leading zeros: write {}", Ipv4Addr::new(a, b, c, d))
+            }
+            _ if text.value.parse::<ipnet::Ipv4Net>().is_ok() => {
+                "this is a network: write the address of one machine in it".to_owned()
             }
             _ if text.value.matches(':').count() > 1 => {
                 "MooseFS supports IPv4 only; `ssh.host` may be an IPv6 address".to_owned()
             }
-            _ => "write four numbers from 0 to 255, e.g. 172.16.0.41".to_owned(),
+            _ => "write four numbers from 0 to 255, separated by dots".to_owned(),
         };
         reader.error(text.at, format!("{label} is not an IPv4 address: {:?}", text.value), hint);
         return None;

@@ -143,7 +143,7 @@ fn draft_disk(
     directory: HddEntry,
     remarks: &mut AdoptionRemarks,
 ) -> ChunkDisk {
-    if let Err(rule) = rule::validate_mount_path(&directory.path) {
+    if let Err(rule) = rule::validate_chunk_path(&directory.path) {
         remarks.add_for_machine(
             RemarkSeverity::Blocker,
             machine,

@@ -15,6 +15,7 @@ use crate::fact::HostFacts;
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::ha_agent::master_client_port;
 use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::model::MAX_WITNESSES;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::config::file::{ManagedFile, assigned_value};
 use crate::step::config::template;
@@ -24,8 +25,6 @@ use crate::step::{self, StepRefusal, StepView};
 const CONFIG_TEMPLATE: &str = include_str!("../../../../playbooks/files/mfs-ha.conf");
 /// How the settings spell a former witness set that was empty.
 const EMPTY_WITNESS_SET: &str = "none";
-/// The number of witnesses that the failover core can count: it has one bit for each.
-const MAX_WITNESSES: usize = 128;
 
 /// The addresses of one set of witnesses.
 type WitnessAddresses = BTreeSet<String>;
