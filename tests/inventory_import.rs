@@ -113,7 +113,11 @@ fn files_from_reports_are_read_correctly_with_and_without_ansible() {
 
 #[test]
 fn everything_in_a_file_is_used_or_named() {
-    let cases: [(&str, &[&str]); 22] = [
+    let cases: [(&str, &[&str]); 26] = [
+        ("10.20.0.11/16 a\n10.20.0.12/16 b\n", &["a: {address: 10.20.0.11,", "prefix: 16"]),
+        ("name,ip\na,10.20.0.11/24\n", &["a: {address: 10.20.0.11,"]),
+        ("[masters]\na ansible_host=10.20.0.11/24\n", &["a: {address: 10.20.0.11,"]),
+        ("10.20.0.11 a\n10.20.0.0/24 lan\n", &["hosts:2: this line has an invalid address"]),
         ("n1.example.com,10.20.0.1,s3cret\n", &["n1.example.com: {", "!s3cret"]),
         (
             "#ip,password,name\n10.20.0.1,s3cret,a\n#10.20.0.2,x,b\n",
@@ -167,6 +171,38 @@ fn everything_in_a_file_is_used_or_named() {
         fs::write(directory.path().join("hosts"), text).unwrap();
         assert_result(&import(&directory.path().join("hosts"), false), expected);
     }
+}
+
+#[test]
+fn the_work_for_a_large_ansible_inventory_grows_linearly() {
+    let small = cpu_seconds_to_import(1250);
+    let large = cpu_seconds_to_import(10_000);
+    // Eight times the hosts would take 64 times as long if the growth were quadratic.
+    assert!(large < 16.0 * small, "{small} s and {large} s");
+}
+
+/// Imports an inventory with this many hosts, and returns the processor time of mfsctl and its
+/// children. Asserts that Ansible is not started, and that the result is a valid inventory.
+fn cpu_seconds_to_import(hosts: u32) -> f64 {
+    let directory = tempfile::tempdir().unwrap();
+    let line = |n: u32| format!("h{n} ansible_host=10.20.{}.{}\n", n / 200, n % 200 + 1);
+    let chunkservers: String = (2..hosts).map(line).collect();
+    let text = format!("[masters]\n{}{}[chunkservers]\n{chunkservers}", line(0), line(1));
+    fs::write(directory.path().join("hosts"), text).unwrap();
+
+    let script = r#"TIMEFORMAT=%U; time "$0" inventory init --from hosts --vip 10.20.0.250 \
+                    --disk /dev/sdb"#;
+    let output = Command::new("bash")
+        .args(["-c", script, env!("CARGO_BIN_EXE_mfsctl")])
+        .current_dir(&directory)
+        .env("LC_ALL", "C")
+        .env_remove("MFSCTL_INVENTORY")
+        .output()
+        .unwrap();
+
+    let messages = String::from_utf8(output.stderr).unwrap();
+    assert_result(&messages, &["the inventory has", "!ansible-inventory"]);
+    messages.lines().last().unwrap().parse().unwrap()
 }
 
 #[test]

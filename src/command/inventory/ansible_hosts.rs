@@ -17,6 +17,9 @@ use crate::report::print_message;
 
 const PROGRAM: &str = "ansible-inventory";
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(120);
+/// Ansible needs seconds for each thousand hosts. A larger inventory is given to it only if mfsctl
+/// cannot read all of it.
+const MAX_HOSTS_FOR_PROGRAM: usize = 1000;
 /// Makes Ansible fail instead of returning no hosts, and never execute the file.
 const ENVIRONMENT: [&str; 4] = [
     "LC_ALL=C.UTF-8",
@@ -41,9 +44,17 @@ pub fn resolve_ansible_hosts(
     // Ansible reads neither a pipe that has been read already, nor UTF-16, nor a byte-order mark.
     let is_plain_file =
         file.is_file() && fs::read(file).is_ok_and(|bytes| bytes == text.as_bytes());
-    if let Some(program) = find_program()
-        .filter(|_| is_plain_file && !inventory.exceeds_limit() && !variable_files.exceeds_limit)
-    {
+    let is_within_limits = !inventory.exceeds_limit() && !variable_files.exceeds_limit;
+    let is_fully_read =
+        loaded.is_ok() && inventory.error.is_none() && !variable_files.has_skipped();
+    let is_large = inventory.host_count() > MAX_HOSTS_FOR_PROGRAM;
+    let is_worth_asking = is_plain_file && is_within_limits && !(is_large && is_fully_read);
+
+    if let Some(program) = find_program().filter(|_| is_worth_asking) {
+        if is_large {
+            let hosts = inventory.host_count();
+            print_message(&format!("waiting for {PROGRAM}, which is slow for {hosts} hosts"));
+        }
         if let Some(answer) = ask_ansible(&program, file) {
             print_message(&format!("read with {PROGRAM}"));
             if let Some(ImportError { line, message, .. }) = &inventory.error {

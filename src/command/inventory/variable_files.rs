@@ -80,6 +80,11 @@ impl VariableFiles {
         Ok(variables)
     }
 
+    /// Returns whether a file could not be read because it is encrypted.
+    pub fn has_skipped(&self) -> bool {
+        !self.encrypted.is_empty()
+    }
+
     pub fn print_skipped(&self) {
         self.encrypted.iter().for_each(|path| {
             print_message(&format!("left out: {}, which is encrypted", path.display()))

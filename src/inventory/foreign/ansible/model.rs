@@ -71,6 +71,10 @@ impl AnsibleInventory {
         self.hosts.get_index_of(host)
     }
 
+    pub fn host_count(&self) -> usize {
+        self.hosts.len()
+    }
+
     pub fn has_hosts(&self) -> bool {
         !self.hosts.is_empty()
     }
