@@ -157,7 +157,7 @@ fn group_commit_is_a_keyword_or_a_boolean() {
     for (value, mode) in [("auto", "auto"), ("no", "no"), ("true", "auto"), ("False", "no")] {
         assert_eq!(mode_for(value), Ok(mode), "{value}");
     }
-    assert!(mode_for("always").unwrap_err().contains("possible: auto, no"));
+    assert!(mode_for("always").unwrap_err().contains("possible: auto, yes, no"));
 }
 
 #[test]
@@ -464,7 +464,8 @@ fn misleading_values_of_earlier_inventories_cause_only_a_warning() {
 /// Returns an inventory with two masters and `chunkserver_count` chunkservers, which are all in one
 /// group.
 fn large_inventory(chunkserver_count: usize) -> String {
-    let head = EXAMPLE.split("\nnodes:\n").next().unwrap();
+    let example = example_with("\nha:\n", "\nha:\n  witnesses: [c0, c1, c2]\n");
+    let head = example.split("\nnodes:\n").next().unwrap();
     let mut text =
         head.split("\ntenants:").next().unwrap().to_owned() + "\ngroups: {all: {nodes: [";
     let chunkservers = || (0..chunkserver_count).map(|n| format!("c{n}"));
