@@ -27,8 +27,9 @@ const DOUBTFUL_QUANTITIES: [&str; 13] = [
 
 /// Returns the values and lines that a hint suggests. Those with placeholders are left out.
 fn suggestions_in(hint: &str) -> Vec<String> {
-    static PLACEHOLDER: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"…|\.\.\.|\b(NAME|PATH|KEYID)\b|:$").unwrap());
+    static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"…|\.\.\.|\b(NAME|PATH|KEYID|ITEM|NODE|VG|BEGIN|END)\b|:$").unwrap()
+    });
     static QUOTED: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#"`([^`]+)`|(\{.*\})|did you mean "([^"]+)"|^from (\S+) to ([^\s,]+)"#).unwrap()
     });
@@ -37,8 +38,10 @@ fn suggestions_in(hint: &str) -> Vec<String> {
     });
 
     // A hint that only states a rule has characters in backquotes, and not values.
-    let advice = ["write", "e.g.", "such as", "did you mean", "from ", "give both"];
-    let Some(start) = advice.iter().filter_map(|word| hint.find(word)).min() else {
+    let advice = ["write", "e.g.", "such as", "did you mean", "give both"];
+    let range_start = hint.starts_with("from ").then_some(0);
+    let Some(start) = advice.iter().filter_map(|word| hint.find(word)).chain(range_start).min()
+    else {
         return Vec::new();
     };
     let hint = hint[start..].split(", without").next().unwrap();

@@ -21,6 +21,9 @@ pub fn convert_native_line(section: &str, line: &str) -> Option<(&'static str, S
         ("chunk-disk", [path, limit]) if rule::validate_disk_limit(limit).is_ok() => {
             ("mfshdd.cfg", convert_disk(path, limit)?)
         }
+        ("export" | "topology", [network, ..]) if rule::parse_network_range(network).is_none() => {
+            return None;
+        }
         ("export", [network, path]) => ("mfsexports.cfg", convert_export(network, path, "")),
         ("export", [network, path, options]) => {
             ("mfsexports.cfg", convert_export(network, path, options))
@@ -43,11 +46,12 @@ pub fn convert_native_line(section: &str, line: &str) -> Option<(&'static str, S
     Some((file, format!("{{{}}}", entries.join(", "))))
 }
 
-/// Converts a line of mfshdd.cfg. Returns `None` for a plain path, which the inventory accepts.
+/// Converts a line of mfshdd.cfg. Returns `None` for a plain path, which the inventory accepts,
+/// and for an unknown mark.
 fn convert_disk(marked_path: &str, limit: &str) -> Option<Entries> {
     let (mark, path) = marked_path.split_at(marked_path.find('/')?);
     let is_plain_path = mark.is_empty() && limit.is_empty();
-    (!is_plain_path)
+    (!is_plain_path && matches!(mark, "" | "*" | "<" | ">"))
         .then(|| vec![("path", scalar(path)), ("limit", scalar(limit)), ("mark", scalar(mark))])
 }
 
@@ -158,6 +162,8 @@ mod tests {
                 "* /web ro,password=s3cret # the web servers",
                 Some("{network: \"*\", path: /web, options: [ro], password: !env MFS_PASSWORD}"),
             ),
+            ("export", "web servers", None),
+            ("chunk-disk", "mnt/mfs1", None),
             ("ssh", "root a", None),
         ] {
             assert_eq!(

@@ -103,7 +103,7 @@ impl<'a> ValueReader<'a> {
                 self.report_wrong_type(
                     tree,
                     ExpectedValue::List(label),
-                    "write `[one, two]`, or one `- item` per line",
+                    "write `[ITEM, ITEM]`, or one `- ITEM` per line",
                 );
                 &[]
             }

@@ -107,7 +107,7 @@ pub fn validate_lvm_name(text: &str) -> ValidationResult {
 pub fn validate_lvm_pair(text: &str) -> ValidationResult {
     match text.split_once('/') {
         Some((vg, lv)) => validate_lvm_name(vg).and_then(|()| validate_lvm_name(lv)),
-        None => Err("write `vg/lv`"),
+        None => Err("write `VG/LV`"),
     }
 }
 

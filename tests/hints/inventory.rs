@@ -160,6 +160,12 @@ fn follow(pointer: &str, suggestion: &str) -> Option<Outcome> {
     })
 }
 
+/// Returns the resolved cluster as text. A disk's limit keeps its spelling there, so the optional
+/// unit of bytes is removed.
+fn meaning_of(outcome: &Outcome) -> Option<String> {
+    Some(outcome.cluster.as_ref()?.to_string().replace("B\"", "\""))
+}
+
 /// Returns whether a warning says that an accepted value can be read in several ways.
 fn names_readings(diagnostic: &Diagnostic) -> bool {
     let phrases = ["no unit", "not months", "powers of"];
@@ -182,7 +188,7 @@ fn every_suggestion_for_every_key_is_accepted_and_keeps_the_meaning() {
                 let mut keeps_meaning = false;
                 for suggestion in suggestions_in(&hint) {
                     let Some(outcome) = follow(&pointer, &suggestion) else { continue };
-                    keeps_meaning |= outcome.cluster == original.cluster;
+                    keeps_meaning |= meaning_of(&outcome) == meaning_of(&original);
                     if let Some(error) = outcome.diagnostics.iter().find(|found| !found.warning) {
                         failures.insert(format!("{pointer}: {hint} => {}", error.message));
                     }

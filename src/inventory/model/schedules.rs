@@ -117,7 +117,7 @@ impl BackupSchedule {
             f.reader.error(
                 f.position_of("nodes"),
                 "no node stores the backups",
-                "write for example `nodes: [node1, node3]`, or remove the key",
+                "write `nodes: [NODE, NODE]`, or remove the key",
             );
         }
 
@@ -313,12 +313,13 @@ fn parse_last(text: &str, schedule: Schedule) -> ValueResult<usize> {
         }
     };
 
-    count.filter(|count| *count <= usize::from(MAX_KEPT_COPIES)).map(Parsed::without_warning).ok_or_else(
-        || {
+    count
+        .filter(|count| *count <= usize::from(MAX_KEPT_COPIES))
+        .map(Parsed::without_warning)
+        .ok_or_else(|| {
             let hint = format!("the limit is {MAX_KEPT_COPIES} copies: {RETENTION_EXAMPLE}");
             ValueError::new(ValueErrorKind::OutOfRange, hint)
-        },
-    )
+        })
 }
 
 /// Parses the time that the kept copies cover. `6m` is refused, because it is six months in restic.

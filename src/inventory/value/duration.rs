@@ -175,6 +175,8 @@ impl DurationRule {
     fn suggest_examples(&self) -> String {
         let examples: &[&str] = if self.is_long_term {
             &["36h", "7d", "2w"]
+        } else if self.longest <= MINUTE {
+            &["1s", "1.5s", "5s"]
         } else {
             &["30s", "1m30s", "15m", "2h", "7d", "2w"]
         };
