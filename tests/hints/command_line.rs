@@ -82,7 +82,7 @@ fn refusal_of(argument: &Argument, value: &str) -> Option<Vec<String>> {
 
     let context = CommandContext::with_connector(cli.global, Arc::new(FakeConnector::new()));
     let error = command::run_command(&context, cli.command).err()?;
-    let text = error.to_string();
+    let text = error.to_string().replace(directory.path().to_str().unwrap(), "");
     let hints = text.split("hint: ").skip(1).map(|hint| hint.lines().next().unwrap().to_owned());
     (error.kind == ErrorKind::Input && text.contains(value)).then(|| hints.collect())
 }

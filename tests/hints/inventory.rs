@@ -216,7 +216,8 @@ fn the_suggestion_for_a_refused_value_means_the_same() {
         (
             "/clients/mounts/0",
             "mfsmaster:/web /mnt/site moosefs noatime,mfsport=9521,mfspassword=s3cret 0 0",
-            "{path: /mnt/site, folder: /web, port: 9521, options: [noatime], password: x, form: nfs}",
+            "{path: /mnt/site, folder: /web, port: 9521, options: [noatime], password: x, \
+             form: nfs}",
         ),
         (
             "/exports/0",
