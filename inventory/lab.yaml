@@ -48,6 +48,9 @@ tenants:
     mount: /mnt/business2
     form: nfs
 
+jobs:
+  backup: hourly
+
 nodes:
   node1: {address: 172.16.0.41, roles: [master, metalogger]}
   node2: {address: 172.16.0.42, roles: [master, metalogger]}

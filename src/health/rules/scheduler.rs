@@ -105,6 +105,16 @@ mod tests {
         evaluate_health(report).iter().filter_map(|finding| finding.id).collect()
     }
 
+    /// The demo ends with `status`, which must have nothing to say about the demo's own inventory.
+    #[test]
+    fn the_inventory_of_the_demo_causes_no_finding() {
+        let text = include_str!("../../../inventory/lab.yaml");
+        let inventory = crate::inventory::parse_inventory_text("lab.yaml", text).unwrap().cluster;
+        let report = ClusterReport { inventory, ..healthy_report() };
+
+        assert_eq!(finding_ids(&report), [""; 0]);
+    }
+
     /// Returns a cluster in which only a master knows the hourly backup of node3.
     fn report_with_backup(age_minutes: i64, failures: u32) -> ClusterReport {
         let mut report = ClusterReport {
