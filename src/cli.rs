@@ -60,8 +60,8 @@ pub struct GlobalOptions {
     /// Colour: auto is on for terminals, unless NO_COLOR is set
     #[arg(long, global = true, value_enum, default_value_t = ColorMode::Auto, help_heading = COMMON_HEADING, hide_short_help = true)]
     pub color: ColorMode,
-    /// Print more: -v commands and their times, -vv a debug log on standard error, -vvv in full
-    /// detail (secrets stay masked). MFSCTL_LOG filters that log, as in
+    /// Print more: -v passed checks, commands and their times, -vv a debug log on standard error,
+    /// -vvv in full detail (secrets stay masked). MFSCTL_LOG filters that log, as in
     /// MFSCTL_LOG=ssh=debug,command=trace
     #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = COMMON_HEADING, hide_short_help = true)]
     pub verbose: u8,

@@ -92,6 +92,11 @@ impl CommandContext {
         self.global.format == OutputFormat::Json
     }
 
+    /// Returns whether `-v` was given.
+    pub fn is_verbose(&self) -> bool {
+        self.global.verbose > 0
+    }
+
     /// Loads the inventory with its secrets, prints its warnings and returns the cluster.
     pub fn load_cluster(&self) -> Result<Cluster> {
         self.load_inventory(false).map(|loaded| loaded.cluster)

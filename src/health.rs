@@ -544,6 +544,7 @@ mod tests {
     fn set_agent_note(agent: &mut HaAgentView, note: &str) {
         agent.healthy = note.starts_with("healthy");
         agent.note = note.to_owned();
+        agent.summary = note.replace("NOT healthy", "not ready");
         agent.unhealthy_reason = note
             .strip_prefix("NOT healthy: ")
             .map(|why| agent_status::MessageCodes::default().classify(why));

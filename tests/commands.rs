@@ -5,6 +5,7 @@
 
 mod cluster;
 mod reboot;
+mod screen;
 mod scripting;
 
 use std::process::Command;

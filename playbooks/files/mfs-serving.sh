@@ -42,7 +42,9 @@ if [ "$end" -ne 3 ]; then
     why=$("$ha" check 2>&1)
     hold=$(value hold)
     [ -z "$hold" ] || why="automatic failover is paused: $hold"
-    why="no master is active yet; $node: ${why:-healthy, requested role $(value wish)}"
+    election=elected
+    [ "$(value wish)" = master ] || election='not elected'
+    why="no master is active yet; $node: ${why:-healthy, $election}"
 fi
 printf '%s\n' "$why"
 # Add the last log lines of mfsmaster if the reason concerns it.

@@ -116,7 +116,7 @@ fn diagnose_and_print(
         format!("{:#}", report::doctor::diagnosis_json(name, &findings, &attempts, fixed))
     } else {
         let width = table::terminal_width().unwrap_or(80);
-        let verbose = context.global.verbose > 0;
+        let verbose = context.is_verbose();
         report::doctor::render_diagnosis(
             name,
             &findings,

@@ -140,10 +140,10 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
         });
         report::print_json(&document);
     } else if !context.is_json() {
-        report::print_data(&report::preflight::render_preflight_results(
+        report::print_data(&report::preflight::render_check_results(
             "Preflight checks",
             &preflight,
-            context.global.verbose > 0,
+            context.is_verbose(),
             context.color,
         ));
     }
@@ -468,6 +468,7 @@ fn conclude_drill(
                 text: vec![report::drill::render_drill_result(
                     drill,
                     checks,
+                    operation.context.is_verbose(),
                     operation.context.color,
                 )],
                 verdict: outcome.map(|()| Vec::new()),

@@ -187,7 +187,7 @@ fn render_run_details(run: &RecordedRun, color: bool) -> String {
     out.extend(
         end.timings
             .as_ref()
-            .map(|timings| report::switchover::render_switchover_timings(timings, color)),
+            .map(|timings| report::switchover::render_switchover_timings(timings, true, color)),
     );
     for (node, host) in &end.hosts {
         out.push_str(&format!("{node}:\n"));

@@ -55,7 +55,11 @@ pub fn run_ok_to_stop(context: &CommandContext, args: &OkToStopArgs) -> Result<(
     if context.is_json() {
         report::print_json(&json!(assessment));
     } else {
-        report::print_data(&report::ok_to_stop::render_stop_assessment(&assessment, context.color));
+        report::print_data(&report::ok_to_stop::render_stop_assessment(
+            &assessment,
+            context.is_verbose(),
+            context.color,
+        ));
     }
 
     let kind = match assessment.safety {

@@ -134,7 +134,7 @@ fn render_output(
         OutputFormat::Table => {
             let width = table::terminal_width().unwrap_or(80);
             let color = context.color && args.to.is_none();
-            let is_verbose = context.global.verbose > 0;
+            let is_verbose = context.is_verbose();
             match node {
                 Some(node) => render_node_status(report, node, findings, color, width),
                 None => render_status(report, findings, color, Some(width), is_verbose),

@@ -406,10 +406,10 @@ fn print_role_preview(
     let context = operation.context;
     let part = role_upgrade.part;
     let title = format!("Preflight checks of the {}", part.as_str());
-    let text = report::preflight::render_preflight_results(
+    let text = report::preflight::render_check_results(
         &title,
         preflight,
-        context.global.verbose > 0,
+        context.is_verbose(),
         context.color,
     );
 

@@ -184,8 +184,11 @@ pub struct NodeView {
 pub struct HaAgentView {
     /// Whether the node may serve, or take over.
     pub healthy: bool,
-    /// The agent's description of its state.
+    /// The agent's state as JSON has it, including the role that keepalived requests.
     pub note: String,
+    /// The agent's state as the operator reads it.
+    #[serde(skip)]
+    pub summary: String,
     /// Why the node is unhealthy; `None` if it is healthy or the agent does not run.
     #[serde(skip)]
     pub unhealthy_reason: Option<UnhealthyReason>,

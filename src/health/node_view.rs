@@ -197,25 +197,51 @@ fn blocked_master_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BT
     needed.map(|opening| FirewallOpening { source: None, ..opening }.to_string()).collect()
 }
 
-/// Builds the view of a master's HA agent, including the note that summarizes its state.
+/// Builds the view of a master's HA agent, including the texts that summarize its state.
 fn build_agent_view(agent_facts: &HaAgentFacts, obstacles: Vec<PromotionObstacle>) -> HaAgentView {
     let requested_role = agent_facts
         .requested_role
         .as_deref()
         .map_or_else(String::new, |w| format!(", requested role {w}"));
-    let votes = if agent_facts.holds_votes { ", holds the votes" } else { "" };
-    let paused = agent_facts
-        .hold
-        .as_ref()
-        .map_or_else(String::new, |h| format!(", paused ({} left)", h.format_remaining()));
-    let (healthy, note) = match agent_facts.healthy {
-        Some(true) => (true, format!("healthy{requested_role}{votes}{paused}")),
-        Some(false) => (
-            false,
-            format!("NOT healthy: {}{requested_role}{votes}{paused}", agent_facts.unhealthy_reason),
-        ),
-        None => (false, "does not run".to_owned()),
+    let reason = &agent_facts.unhealthy_reason;
+    let details = format_agent_details(agent_facts, &obstacles);
+
+    let note = match agent_facts.healthy {
+        Some(true) => format!("healthy{requested_role}{details}"),
+        Some(false) => format!("NOT healthy: {reason}{requested_role}{details}"),
+        None => "does not run".to_owned(),
     };
+
+    // Every switchover, start and resync passes through these states, so they must not alarm.
+    let summary = match agent_facts.healthy {
+        Some(true) => format!("healthy{details}"),
+        Some(false) if reason.is_empty() => format!("not ready{details}"),
+        Some(false) => format!("not ready: {reason}{details}"),
+        None => note.clone(),
+    };
+
+    HaAgentView {
+        healthy: agent_facts.healthy == Some(true),
+        note,
+        summary,
+        unhealthy_reason: agent_facts.unhealthy_reason(),
+        holds_votes: agent_facts.holds_votes && agent_facts.healthy.is_some(),
+        hold: agent_facts.hold.clone(),
+        space: agent_facts.space.clone(),
+        obstacles,
+    }
+}
+
+/// Formats what follows an agent's health: its votes, its pause and the obstacles to a promotion.
+/// Each part begins with a comma.
+fn format_agent_details(agent_facts: &HaAgentFacts, obstacles: &[PromotionObstacle]) -> String {
+    let mut details = String::new();
+    if agent_facts.holds_votes {
+        details += ", holds the votes";
+    }
+    if let Some(hold) = &agent_facts.hold {
+        details += &format!(", paused ({} left)", hold.format_remaining());
+    }
 
     // Settings that mfsmaster rejects have a rule of their own.
     let others: Vec<PromotionObstacle> = obstacles
@@ -223,22 +249,10 @@ fn build_agent_view(agent_facts: &HaAgentFacts, obstacles: Vec<PromotionObstacle
         .filter(|obstacle| obstacle.kind != REJECTED_SETTINGS_KIND)
         .cloned()
         .collect();
-    let note = if others.is_empty() {
-        note
-    } else {
-        format!("{note}, but could not take over: {}", join_obstacle_reasons(&others))
-    };
-    let unhealthy_reason = agent_facts.unhealthy_reason();
-    let holds_votes = agent_facts.holds_votes && agent_facts.healthy.is_some();
-    HaAgentView {
-        healthy,
-        note,
-        unhealthy_reason,
-        holds_votes,
-        hold: agent_facts.hold.clone(),
-        space: agent_facts.space.clone(),
-        obstacles,
+    if !others.is_empty() {
+        details += &format!(", but could not take over: {}", join_obstacle_reasons(&others));
     }
+    details
 }
 
 /// Joins the reasons of the obstacles into one line.
@@ -302,9 +316,10 @@ mod tests {
             holds_votes: true,
             ..HaAgentFacts::default()
         };
-        let view = |healthy: bool, note: &str| HaAgentView {
+        let view = |healthy: bool, note: &str, summary: &str| HaAgentView {
             healthy,
             note: note.into(),
+            summary: summary.into(),
             unhealthy_reason: (!healthy).then_some(agent_status::UnhealthyReason::Other),
             holds_votes: healthy,
             hold: None,
@@ -314,7 +329,11 @@ mod tests {
 
         assert_eq!(
             build_agent_view(&fit, Vec::new()),
-            view(true, "healthy, requested role master, holds the votes")
+            view(
+                true,
+                "healthy, requested role master, holds the votes",
+                "healthy, holds the votes"
+            )
         );
 
         let unfit = HaAgentFacts {
@@ -322,7 +341,10 @@ mod tests {
             unhealthy_reason: "disk Diskless".into(),
             ..HaAgentFacts::default()
         };
-        assert_eq!(build_agent_view(&unfit, Vec::new()), view(false, "NOT healthy: disk Diskless"));
+        assert_eq!(
+            build_agent_view(&unfit, Vec::new()),
+            view(false, "NOT healthy: disk Diskless", "not ready: disk Diskless")
+        );
         assert!(!build_agent_view(&HaAgentFacts::default(), Vec::new()).healthy);
     }
 
@@ -532,5 +554,16 @@ mod tests {
         assert!(is_blocked(&world.cluster));
         world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
         assert!(!is_blocked(&world.cluster));
+    }
+
+    #[test]
+    fn a_master_that_has_just_stepped_down_is_described_calmly() {
+        let stepped_down = HaAgentFacts {
+            healthy: Some(false),
+            requested_role: Some("fault".into()),
+            ..HaAgentFacts::default()
+        };
+
+        assert_eq!(build_agent_view(&stepped_down, Vec::new()).summary, "not ready");
     }
 }

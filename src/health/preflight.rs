@@ -502,7 +502,7 @@ mod tests {
             (&["standby-ready"], "neither the peer", |s| {
                 let agent = s.report.agent_mut("node2");
                 agent.healthy = false;
-                agent.note =
+                agent.summary =
                     "neither the peer nor a majority of the witnesses can be reached".to_owned();
                 agent.unhealthy_reason = Some(agent_status::UnhealthyReason::NoQuorum);
             }),

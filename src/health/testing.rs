@@ -48,6 +48,7 @@ fn healthy_master_view(view: NodeView, active: bool) -> NodeView {
         agent: Some(HaAgentView {
             healthy: true,
             note: if active { "serving" } else { "ready to take over" }.to_owned(),
+            summary: "healthy".to_owned(),
             unhealthy_reason: None,
             holds_votes: false,
             hold: None,

@@ -7,16 +7,20 @@ use crate::health::preflight::CheckResult;
 
 /// Renders a drill's checks, the timings of each move, the longest service gap, and the result of
 /// the test client's writes.
-pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: bool) -> String {
+pub fn render_drill_result(
+    drill: &DrillRecord,
+    checks: &[CheckResult],
+    verbose: bool,
+    color: bool,
+) -> String {
     let mut out = if checks.is_empty() {
         String::new()
     } else {
-        preflight::render_check_results("Checks", checks, color)
+        preflight::render_check_results("Checks", checks, verbose, color)
     };
-    drill
-        .moves
-        .iter()
-        .for_each(|timings| out.push_str(&switchover::render_switchover_timings(timings, color)));
+    drill.moves.iter().for_each(|timings| {
+        out.push_str(&switchover::render_switchover_timings(timings, verbose, color))
+    });
 
     let gap = drill.gap_ms.map_or_else(|| "not measured".to_owned(), format_ms_as_seconds);
     out.push_str(&format!("Longest gap: {gap}\n"));
@@ -81,7 +85,7 @@ mod tests {
         let client = ClientWriteStats { confirmed, ..client };
         let moves = vec![timings("m1", "m2", Some(4800)), timings("m2", "m1", Some(3900))];
         let drill = DrillRecord { crash: false, gap_ms: Some(4800), moves, client: Some(client) };
-        let output = render_drill_result(&drill, &[], false);
+        let output = render_drill_result(&drill, &[], false, false);
         for part in [
             "m2 serves instead of m1",
             "m1 serves instead of m2",
@@ -103,6 +107,7 @@ mod tests {
         let report = render_drill_result(
             &DrillRecord { client: Some(client), ..DrillRecord::default() },
             &[],
+            false,
             false,
         );
         assert!(

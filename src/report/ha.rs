@@ -17,16 +17,7 @@ use crate::inventory::model::Cluster;
 type HaStatusRow = (&'static str, fn(&Cluster, &HaReport) -> TableCell);
 
 const ROWS: &[HaStatusRow] = &[
-    ("requested role", |_, r| {
-        text_cell(
-            &r.requested_role,
-            if matches!(r.requested_role.as_str(), "master" | "backup") {
-                CellTone::Plain
-            } else {
-                CellTone::Warn
-            },
-        )
-    }),
+    ("requested role", |_, r| requested_role_cell(&r.requested_role)),
     ("keepalived", |_, r| unit_state_cell(&r.keepalived)),
     ("worker", |_, r| {
         if r.busy {
@@ -104,6 +95,17 @@ pub fn render_ha_status(
     );
     render_table_within(&title, &headers, &rows, color, width)
         + &render_findings(findings, color, usize::from(width.unwrap_or(100)))
+}
+
+/// Returns the cell for the role that keepalived requests, in the terms of the manual.
+fn requested_role_cell(keepalived_state: &str) -> TableCell {
+    match keepalived_state {
+        "master" => text_cell("active", CellTone::Plain),
+        "backup" => text_cell("standby", CellTone::Plain),
+        "fault" => text_cell("none: not eligible", CellTone::Warn),
+        "stop" => text_cell("none: keepalived has stopped", CellTone::Warn),
+        other => text_cell(other, CellTone::Warn),
+    }
 }
 
 /// Builds the JSON document of `mfsctl ha status`.

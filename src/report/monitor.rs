@@ -19,6 +19,9 @@ const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest interval between two plain progress lines. The log of a nightly job that takes hours
 /// shows progress and remains readable.
 const MAX_LINE_INTERVAL: Duration = Duration::from_secs(300);
+/// How long a wait lasts before its reason is shown. Until then, the reason is a passing state that
+/// reads like a fault, such as a standby that is not ready just after a switchover.
+const WAIT_REASON_DELAY: Duration = Duration::from_secs(30);
 /// Shown in place of a node's name when the whole command is waiting.
 const CLUSTER_LABEL: &str = "cluster";
 /// Maximum number of hints at the end of a run, so that they fit on a screen.
@@ -67,6 +70,14 @@ pub struct ProgressMonitor {
     display: Arc<Mutex<ProgressDisplay>>,
     /// Hints about hosts that could not be reached, by node name.
     hints: Mutex<BTreeMap<String, String>>,
+    /// The wait of the whole command that is being shown.
+    wait: Mutex<Option<ClusterWait>>,
+}
+
+/// A condition for which the whole command waits.
+struct ClusterWait {
+    condition: String,
+    started: Instant,
 }
 
 /// How progress is shown: one bar per node on a terminal, or rate-limited plain lines.
@@ -87,6 +98,11 @@ struct LastProgressLine {
 /// `elapsed`: a tenth of that time, within fixed bounds.
 fn progress_line_interval(elapsed: Duration) -> Duration {
     (elapsed / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL)
+}
+
+/// Joins the title of a progress line and its note, which may be empty.
+fn join_title_and_note(title: &str, note: &str) -> String {
+    if note.is_empty() { title.to_owned() } else { format!("{title}: {note}") }
 }
 
 impl ProgressMonitor {
@@ -117,6 +133,7 @@ impl ProgressMonitor {
             name_width: width,
             display,
             hints: Mutex::default(),
+            wait: Mutex::default(),
         }
     }
 
@@ -146,14 +163,30 @@ impl ProgressMonitor {
         });
     }
 
-    /// Shows that the whole command is waiting for `condition`, with the first line of
-    /// `current_state`.
-    pub fn show_waiting(&self, condition: &str, current_state: &str) {
-        let current_state = current_state.lines().next().unwrap_or_default().to_owned();
+    /// Shows that the whole command is waiting for `condition`. The first line of `reason` is added
+    /// in verbose mode, or once the wait has lasted for [`WAIT_REASON_DELAY`].
+    pub fn show_waiting(&self, condition: &str, reason: &str) {
+        let reason = self.reason_to_show(condition, reason, Instant::now());
         self.show_event(&EngineEvent {
             node: CLUSTER_LABEL.to_owned(),
-            kind: EngineEventKind::Awaiting { until: condition.to_owned(), now: current_state },
+            kind: EngineEventKind::Awaiting { until: condition.to_owned(), now: reason.to_owned() },
         });
+    }
+
+    /// Forgets the last wait, so that another one for the same condition begins without its reason.
+    pub fn reset_waiting(&self) {
+        *self.wait.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Records that the command waits for `condition`, and returns the part of `reason` to show.
+    fn reason_to_show<'r>(&self, condition: &str, reason: &'r str, now: Instant) -> &'r str {
+        let mut wait = self.wait.lock().unwrap_or_else(PoisonError::into_inner);
+        wait.take_if(|wait| wait.condition != condition);
+        let wait = wait
+            .get_or_insert_with(|| ClusterWait { condition: condition.to_owned(), started: now });
+
+        let is_long = now.duration_since(wait.started) >= WAIT_REASON_DELAY;
+        if is_long || self.verbose > 0 { reason.lines().next().unwrap_or_default() } else { "" }
     }
 
     /// Returns the stored hints for those of `nodes` that could not be reached, without duplicates
@@ -288,7 +321,8 @@ impl ProgressMonitor {
                 bar.set_message(self.mask_and_sanitize(&progress.note))
             }
             EngineEventKind::Awaiting { until, now } => {
-                bar.set_message(self.mask_and_sanitize(&format!("waiting until {until}: {now}")))
+                let line = join_title_and_note(&format!("waiting until {until}"), now);
+                bar.set_message(self.mask_and_sanitize(&line))
             }
             EngineEventKind::Done { .. } | EngineEventKind::Hint(_) => {}
             EngineEventKind::Unknown(_) => bar.abandon_with_message("unreachable"),
@@ -315,6 +349,11 @@ impl ProgressMonitor {
             _ => return,
         };
         let before = last.get(&event.node);
+        let is_repetition = note.is_empty() && before.is_some_and(|line| line.title == title);
+        if is_repetition {
+            return;
+        }
+
         let begun = before
             .filter(|line| line.title == title)
             .map_or_else(Instant::now, |line| line.first_printed);
@@ -322,7 +361,7 @@ impl ProgressMonitor {
         if before.is_none_or(|line| {
             line.last_printed.elapsed() >= progress_line_interval(begun.elapsed())
         }) {
-            print_message(&self.format_event_line(event, &format!("{title}: {note}")));
+            print_message(&self.format_event_line(event, &join_title_and_note(&title, note)));
             last.insert(
                 event.node.clone(),
                 LastProgressLine { title, first_printed: begun, last_printed: Instant::now() },
@@ -419,5 +458,24 @@ mod tests {
         );
         monitor.show_waiting("every chunk has its copies again", "9 under goal");
         assert!(monitor.has_line("waiting until every chunk has its copies again"));
+    }
+
+    #[test]
+    fn only_a_long_or_verbose_wait_shows_its_reason() {
+        let cluster = crate::step::testing::reference_cluster();
+        let new_monitor = |verbose| {
+            ProgressMonitor::new(false, verbose, SecretMasker::new(&cluster), std::iter::empty())
+        };
+        let start = Instant::now();
+        let late = start + WAIT_REASON_DELAY;
+        assert_eq!(new_monitor(1).reason_to_show("ready", "resync", start), "resync");
+
+        let monitor = new_monitor(0);
+        assert_eq!(monitor.reason_to_show("ready", "resync", start), "");
+        assert_eq!(monitor.reason_to_show("ready", "resync\nmore", late), "resync");
+
+        monitor.reset_waiting();
+        assert_eq!(monitor.reason_to_show("ready", "resync", late), "");
+        assert_eq!(monitor.reason_to_show("warm", "loading", late + WAIT_REASON_DELAY), "");
     }
 }

@@ -1,17 +1,17 @@
 //! Renders whether it is safe to stop some nodes. The entry point is [`render_stop_assessment`].
 
+use super::preflight::{render_check_results, render_results_table};
 use crate::health::ok_to_stop::{CountBounds, StopAssessment, StopSafety};
 
 /// Renders the reasons for and against stopping the nodes, the remedies, the expected impact and
-/// the conclusion.
-pub fn render_stop_assessment(assessment: &StopAssessment, color: bool) -> String {
-    let nodes = assessment.nodes.join(", ");
-    let reasons = super::preflight::render_results_table(
-        &format!("Checks for stopping {nodes}"),
-        "reason",
-        &assessment.checks,
-        color,
-    );
+/// the conclusion. The checks of a safe stop share one line, unless `verbose` is set.
+pub fn render_stop_assessment(assessment: &StopAssessment, verbose: bool, color: bool) -> String {
+    let title = format!("Checks for stopping {}", assessment.nodes.join(", "));
+    let reasons = if assessment.safety == StopSafety::Safe && !verbose {
+        render_check_results(&title, &assessment.checks, verbose, color)
+    } else {
+        render_results_table(&title, "reason", &assessment.checks, color)
+    };
     format!("{reasons}{}{}\n", render_stop_impact(assessment), stop_assessment_headline(assessment))
 }
 
@@ -85,6 +85,7 @@ mod tests {
         let output = |report: &ClusterReport| {
             render_stop_assessment(
                 &assess_stop(&cluster, report, &StopRequest::machines(&nodes)),
+                false,
                 false,
             )
         };

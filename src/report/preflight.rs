@@ -1,40 +1,40 @@
-//! Renders the results of the preflight checks and the verification of a change. The entry points
-//! are [`render_preflight_results`] and [`render_check_results`].
+//! Renders the results of the preflight checks and the verification of a change. The entry point is
+//! [`render_check_results`].
 
+use super::format::sanitize_line;
 use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::health::preflight::CheckResult;
 
-/// Renders the results of preflight checks. Unless `verbose` is set, all checks that passed without
-/// a caveat share one line.
-pub fn render_preflight_results(
+/// Renders check results. If `verbose` is set, all of them are in a table.
+///
+/// Otherwise the passed checks share one line, and only the failed ones are in the table. A check
+/// that passed with a caveat gets a line of its own.
+pub fn render_check_results(
     title: &str,
     results: &[CheckResult],
     verbose: bool,
     color: bool,
 ) -> String {
-    let listed: Vec<CheckResult> =
-        results.iter().filter(|result| !result.passed || result.has_caveat).cloned().collect();
-    let counts = format!(
-        "{title}: {} of {} passed (-v lists them)",
-        results.iter().filter(|result| result.passed).count(),
-        results.len()
-    );
     if verbose {
-        render_check_results(title, results, color)
-    } else if listed.is_empty() {
-        counts + "\n"
-    } else {
-        render_check_results(&counts, &listed, color)
+        return render_results_table(title, "check", results, color);
     }
+
+    let (passed, failed): (Vec<_>, Vec<_>) =
+        results.iter().cloned().partition(|result| result.passed);
+    let mut out =
+        format!("{title}: {} of {} passed (-v lists them)\n", passed.len(), results.len());
+    for result in passed.iter().filter(|result| result.has_caveat) {
+        out += &format!("  {}: {}\n", result.name, sanitize_line(&result.measured));
+    }
+
+    if !failed.is_empty() {
+        out += &render_results_table("", "check", &failed, color);
+    }
+    out
 }
 
 /// Renders check results as a table, followed by the remedy for each check that did not pass.
-pub fn render_check_results(title: &str, results: &[CheckResult], color: bool) -> String {
-    render_results_table(title, "check", results, color)
-}
-
-/// Renders results like [`render_check_results`], with `name_header` as the heading of the first
-/// column.
+/// `name_header` is the heading of the first column.
 pub(super) fn render_results_table(
     title: &str,
     name_header: &str,
@@ -83,7 +83,7 @@ mod tests {
             measured: measured.to_owned(),
             ..CheckResult::default()
         };
-        let text = render_preflight_results(
+        let text = render_check_results(
             "Preflight checks",
             &[passed("in sync", false), passed("not tested", true)],
             false,
@@ -96,5 +96,23 @@ mod tests {
                 && !text.contains("in sync"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn only_a_failure_or_verbose_output_has_a_table() {
+        let result = |measured: &str, passed| CheckResult {
+            passed,
+            measured: measured.to_owned(),
+            ..CheckResult::default()
+        };
+        let passed = [result("in sync", true)];
+        let mixed = [result("in sync", true), result("offline", false)];
+
+        let summary = render_check_results("Checks", &passed, false, false);
+        assert_eq!(summary, "Checks: 1 of 1 passed (-v lists them)\n");
+        assert!(render_check_results("Checks", &passed, true, false).contains("┆ in sync"));
+
+        let failure = render_check_results("Checks", &mixed, false, false);
+        assert!(failure.contains("┆ offline") && !failure.contains("in sync"), "{failure}");
     }
 }

@@ -318,7 +318,7 @@ mod tests {
         ));
         report.node_mut("node2").master_enabled = Some(true);
         report.node_mut("node2").agent.as_mut().unwrap().healthy = false;
-        report.node_mut("node2").agent.as_mut().unwrap().note =
+        report.node_mut("node2").agent.as_mut().unwrap().summary =
             "fault: disk is Outdated".to_owned();
         report.node_mut("node4").disks.as_mut().unwrap()[0].damaged = true;
         report.node_mut("node7").mounts[0].mounted = Some(false);
@@ -537,7 +537,7 @@ mod tests {
     #[test]
     fn text_from_nodes_cannot_inject_escape_sequences() {
         let mut report = healthy_report();
-        report.node_mut("node1").agent.as_mut().unwrap().note = "\u{1b}]0;x\u{7}".to_owned();
+        report.node_mut("node1").agent.as_mut().unwrap().summary = "\u{1b}]0;x\u{7}".to_owned();
         report.node_mut("node3").disks.as_mut().unwrap()[0].path = "/a\u{1b}[2J".to_owned();
         assert!(!render_within_width(&report, 80, true).contains('\u{1b}'));
     }
@@ -610,7 +610,7 @@ mod tests {
         for node in ["node1", "node2"] {
             let agent = stopped.node_mut(node).agent.as_mut().unwrap();
             agent.healthy = false;
-            agent.note = "stopped on purpose: new rack".to_owned();
+            agent.summary = "stopped on purpose: new rack".to_owned();
             agent.unhealthy_reason = Some(agent_status::UnhealthyReason::StoppedByOperator);
         }
 

@@ -553,7 +553,7 @@ mod tests {
     #[test]
     fn text_from_nodes_cannot_inject_escape_sequences() {
         let mut report = healthy_report();
-        report.node_mut("node1").agent.as_mut().unwrap().note = "\u{1b}]0;x\u{7}".to_owned();
+        report.node_mut("node1").agent.as_mut().unwrap().summary = "\u{1b}]0;x\u{7}".to_owned();
         report.node_mut("node6").mounts[0].path = "/a\u{1b}[2J".to_owned();
         report.node_mut("node3").disks.as_mut().unwrap()[0].path = "/b\u{9b}2J".to_owned();
         let mut model = model_after_rounds(&report, 2);

@@ -234,13 +234,8 @@ pub fn print_preflight_results(operation: &Operation, checks: &[CheckResult]) {
 /// Renders the results of the preflight checks with the run's verbosity and colors.
 pub fn render_preflight_results(operation: &Operation, checks: &[CheckResult]) -> String {
     let context = operation.context;
-    let is_verbose = context.global.verbose > 0;
-    report::preflight::render_preflight_results(
-        "Preflight checks",
-        checks,
-        is_verbose,
-        context.color,
-    )
+    let is_verbose = context.is_verbose();
+    report::preflight::render_check_results("Preflight checks", checks, is_verbose, context.color)
 }
 
 /// Refuses the change if a preflight check failed that is not in `accepted`.

@@ -332,6 +332,7 @@ impl<'a> Operation<'a> {
             std::thread::sleep(POLL_INTERVAL);
         };
 
+        self.monitor.reset_waiting();
         report::monitor::clear_progress_bars();
         result
     }
@@ -357,7 +358,7 @@ impl<'a> Operation<'a> {
         } else {
             report::plan::render_plan
         };
-        render(plan, diff, self.context.global.verbose > 0, &self.masker)
+        render(plan, diff, self.context.is_verbose(), &self.masker)
     }
 
     /// Runs a job, observing and planning again until nothing is left to do or no more progress is

@@ -497,6 +497,7 @@ fn report_already_active(
         report::print_data(&report::preflight::render_check_results(
             "Checks",
             results,
+            context.is_verbose(),
             context.color,
         ));
     }
@@ -578,6 +579,7 @@ fn switchover_report(
     direction: SwitchoverDirection,
     moved: &SwitchoverOutcome,
 ) -> RunReport {
+    let verbose = operation.context.is_verbose();
     let color = operation.context.color;
     let SwitchoverOutcome { status, checks, timings: receipt, .. } = moved;
     let document = json!({
@@ -591,10 +593,10 @@ fn switchover_report(
     });
 
     let checks = (*status != SwitchoverStatus::RolledBack)
-        .then(|| report::preflight::render_check_results("Checks", checks, color));
+        .then(|| report::preflight::render_check_results("Checks", checks, verbose, color));
     let timings = receipt
         .as_ref()
-        .map(|receipt| report::switchover::render_switchover_timings(receipt, color));
+        .map(|receipt| report::switchover::render_switchover_timings(receipt, verbose, color));
     RunReport {
         document: (!request.is_nested).then_some(document),
         text: checks.into_iter().chain(timings).collect(),

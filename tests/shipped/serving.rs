@@ -25,7 +25,7 @@ fn a_master_that_is_about_to_serve_is_reported() {
     );
     assert_eq!(
         wait_serving(&node, "No route to host"),
-        (4, "no master is active yet; node1: healthy, requested role none".to_owned())
+        (4, "no master is active yet; node1: healthy, not elected".to_owned())
     );
     assert_eq!(
         run_serving_script(&node, "Connection refused", &["await", "serving", "0"]).0,

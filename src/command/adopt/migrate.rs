@@ -418,7 +418,8 @@ fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String
     });
 
     let timings = receipt.map(|receipt| {
-        report::switchover::render_switchover_timings(receipt, operation.context.color)
+        let context = operation.context;
+        report::switchover::render_switchover_timings(receipt, context.is_verbose(), context.color)
     });
     let verdict = if result == RunResult::Done {
         Ok(vec![format!(

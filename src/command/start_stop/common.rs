@@ -128,7 +128,13 @@ pub fn finish_service_command(
         });
         let mut text = vec![hosts_table(operation, results)];
         text.extend((!checks.is_empty()).then(|| {
-            report::preflight::render_check_results("Checks", checks, operation.context.color)
+            let context = operation.context;
+            report::preflight::render_check_results(
+                "Checks",
+                checks,
+                context.is_verbose(),
+                context.color,
+            )
         }));
 
         let verdict = service_command_verdict(

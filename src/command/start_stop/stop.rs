@@ -248,7 +248,12 @@ pub fn ensure_safe_to_stop(
     }
     if let Some(assessment) = blockers.assessment.as_ref().filter(|_| !context.is_json()) {
         report::print_message(
-            report::ok_to_stop::render_stop_assessment(assessment, context.color).trim_end(),
+            report::ok_to_stop::render_stop_assessment(
+                assessment,
+                context.is_verbose(),
+                context.color,
+            )
+            .trim_end(),
         );
     }
 

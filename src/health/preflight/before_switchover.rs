@@ -105,9 +105,9 @@ pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
         );
     }
 
-    let note = view.agent.as_ref().map_or("no agent", |a| a.note.as_str());
+    let state = view.agent.as_ref().map_or("no agent", |a| a.summary.as_str());
     let fix = format!("a fault expires within minutes; `mfs-ha status` on {name} shows details");
-    CheckResult::new(healthy, format!("{name}: {note}"), expected, fix)
+    CheckResult::new(healthy, format!("{name}: {state}"), expected, fix)
 }
 
 /// Checks that both masters report DRBD as connected and up to date, without a resync or suspended

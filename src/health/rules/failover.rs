@@ -234,9 +234,9 @@ fn check_agent_health(node: &NodeView, agent: &HaAgentView, findings: &mut Findi
     }
 
     let expected = "no fault";
-    let message = format!("HA agent reports: {}", agent.note);
+    let message = format!("HA agent reports: {}", agent.summary);
     if agent.healthy {
-        findings.add_ok(&node.name, format!("HA agent: {}", agent.note), expected);
+        findings.add_ok(&node.name, format!("HA agent: {}", agent.summary), expected);
     } else if agent.is_stopped_by_operator() {
         findings.add(&ha_agent::STOPPED_ON_PURPOSE, &node.name, message, expected);
     } else if agent.unhealthy_reason == Some(UnhealthyReason::Switchover) {

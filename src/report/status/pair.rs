@@ -28,7 +28,7 @@ pub fn master_pair_rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Ve
         ("metadata version", metadata_version_cell),
         ("HA agent", |_, n| {
             n.agent.as_ref().map_or_else(unknown_cell, |a| {
-                text_cell(&a.note, if a.is_ready() { CellTone::Good } else { CellTone::Bad })
+                text_cell(&a.summary, if a.is_ready() { CellTone::Good } else { CellTone::Bad })
             })
         }),
     ];

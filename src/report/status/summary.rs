@@ -55,7 +55,7 @@ pub fn render_summary(report: &ClusterReport, width: usize) -> String {
 fn describe_masters(report: &ClusterReport, is_primary: Option<bool>) -> Option<String> {
     let describe = |node: &NodeView| match &node.agent {
         _ if !node.reachable => format!("{} (UNREACHABLE)", node.name),
-        Some(agent) => format!("{} ({})", node.name, agent.note),
+        Some(agent) => format!("{} ({})", node.name, agent.summary),
         None => format!("{} (the HA agent's state is unknown)", node.name),
     };
     let masters: Vec<String> = report

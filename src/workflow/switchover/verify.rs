@@ -71,6 +71,7 @@ pub fn wait_for_checks(
 ) -> Vec<CheckResult> {
     let started = Instant::now();
     let mut timeout_start = started;
+    operation.monitor.reset_waiting();
     loop {
         let now = take_snapshot(operation);
         let results = direction.run_verification_checks(checks, before, &now);
@@ -118,6 +119,7 @@ pub fn await_switchover_result(
 ) -> (SwitchoverStatus, String, Vec<CheckResult>) {
     let started = Instant::now();
     let mut stall = StallTimer::default();
+    operation.monitor.reset_waiting();
     loop {
         let now = take_snapshot(operation);
         let checks = direction.run_verification_checks(&playbook.verify, before, &now);

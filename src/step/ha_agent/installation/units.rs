@@ -89,11 +89,7 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     }
 
     push_keepalived_actions(view, stopped_by_adoption, stop_stray, &mut actions);
-    let requested_role = facts.ha_agent.requested_role.as_deref().unwrap_or("none yet");
-    Ok(StepOutcome::from_actions(
-        actions,
-        format!("all running and enabled at boot; requested role: {requested_role}"),
-    ))
+    Ok(StepOutcome::from_actions(actions, "all running and enabled at boot"))
 }
 
 /// Plans the step `keepalived-reload`, which reloads a running keepalived whose configuration has
