@@ -103,7 +103,7 @@ fn everything_stops(w: &mut LabWorld) {
     ]);
 
     let run = w
-        .mfsctl(STOP, TIMEOUT_SECS)
+        .mfsctl(&[STOP, &["-v"]].concat(), TIMEOUT_SECS)
         .assert_exit(0)
         .assert_output(&["metadata-stored-whole", "done: stop chaos"]);
     println!("  stopped in {:.0} s", run.elapsed.as_secs_f64());
@@ -146,7 +146,7 @@ fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
     }
 
     let run = w
-        .mfsctl(START, TIMEOUT_SECS)
+        .mfsctl(&[START, &["-v"]].concat(), TIMEOUT_SECS)
         .assert_exit(0)
         .assert_output(&["no-chunk-missing", "done: start chaos"]);
     println!("  started in {:.0} s", run.elapsed.as_secs_f64());
@@ -171,7 +171,7 @@ fn stop_and_start_one_chunkserver(w: &mut LabWorld) {
     w.sh("cs2", "pgrep -x mfschunkserver");
     assert_files_unchanged(w);
 
-    w.mfsctl(&["start", "cs1", "--yes"], TIMEOUT_SECS)
+    w.mfsctl(&["start", "cs1", "--yes", "-v"], TIMEOUT_SECS)
         .assert_exit(0)
         .assert_output(&["chunkservers-seen"]);
     w.mfsctl(&["start", "chunkservers", "--yes"], TIMEOUT_SECS)
