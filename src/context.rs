@@ -16,6 +16,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::diagnostic::MAX_DIAGNOSTICS;
 use crate::inventory::model::Cluster;
 use crate::inventory::{self, Diagnostic, LoadOptions, LoadedInventory, SourceText};
+use crate::plural::format_count;
 use crate::report;
 
 /// The limit on open files that mfsctl asks for. It is lower than the system's maximum, because
@@ -198,9 +199,8 @@ pub fn inventory_error(diagnostics: &[Diagnostic]) -> Error {
 /// Formats the number of errors among the diagnostics, such as `3 errors in the inventory`.
 pub fn format_error_count(diagnostics: &[Diagnostic]) -> String {
     match diagnostics.iter().filter(|d| !d.warning).count() {
-        1 => "1 error in the inventory".to_owned(),
         n if n > MAX_DIAGNOSTICS => format!("more than {MAX_DIAGNOSTICS} errors in the inventory"),
-        n => format!("{n} errors in the inventory"),
+        n => format!("{} in the inventory", format_count(n, "error")),
     }
 }
 

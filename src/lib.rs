@@ -23,6 +23,7 @@ pub mod files;
 pub mod health;
 pub mod inventory;
 pub mod playbook;
+pub mod plural;
 pub mod report;
 pub mod step;
 pub mod survey;

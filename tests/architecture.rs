@@ -26,6 +26,7 @@ const LAYERS: &[&str] = &[
     "files",
     "inventory",
     "error",
+    "plural",
 ];
 
 /// The lines that begin the unit tests of a file.

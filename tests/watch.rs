@@ -176,7 +176,7 @@ fn the_debug_log_does_not_draw_over_the_dashboard() {
         before.contains("DEBUG ssh: connection failed") && !on_screen.contains("DEBUG"),
         "{text}"
     );
-    assert!(after.contains("lines of the debug log were dropped"), "{after}");
+    assert!(after.contains("the debug log lost "), "{after}");
 }
 
 #[test]

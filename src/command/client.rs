@@ -16,6 +16,7 @@ use crate::inventory::layout::moosefs::{EXPORTS_CFG, MOUNTS_DIR};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::inventory::secret::Secret;
 use crate::playbook::plan::{ClusterPlan, HostPlan, PlanScope};
+use crate::plural::format_count;
 use crate::report::{self, table};
 use crate::step::moosefs::departure;
 use crate::step::{ClusterState, RunOptions, active_master, facts_of};
@@ -121,8 +122,8 @@ fn run_client_list(context: &CommandContext) -> Result<()> {
     match unhealthy {
         0 => Ok(()),
         n => Err(Error::failed(format!(
-            "{n} of {} mounts are not healthy",
-            rows.iter().filter(|r| r.expected).count()
+            "{n} of {} not healthy",
+            format_count(rows.iter().filter(|r| r.expected).count(), "mount is")
         ))
         .hint("`mfsctl client mount` mounts missing mounts and remounts hung ones")),
     }

@@ -25,6 +25,7 @@ use crate::health::preflight::CheckResult;
 use crate::health::repair::incomplete_chunks_fix;
 use crate::inventory::model::NodeRole;
 use crate::playbook::{self, Playbook};
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::change::ensure_preflight_passed;
 use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
@@ -211,8 +212,8 @@ fn check_crash_risks_no_chunks(report: &ClusterReport, active: &str) -> Result<(
         return Ok(());
     };
     let message = format!(
-        "{active} is a chunkserver too, and may have the only replica of {} chunks",
-        master_report.chunks.all.endangered
+        "{active} is a chunkserver too, and may have the only replica of {}",
+        format_count(master_report.chunks.all.endangered, "chunk")
     );
     Err(Error::refused(message).hint(incomplete_chunks_fix(&master_report.chunks)))
 }
@@ -237,7 +238,8 @@ fn format_drill_prompt(
         let unreadable_note = match single_copy_chunks {
             0 => String::new(),
             _ => format!(
-                "; until {from} is back, {single_copy_chunks} chunks with goal 1 may be unreadable"
+                "; until {from} is back, {} with goal 1 may be unreadable",
+                format_count(single_copy_chunks, "chunk")
             ),
         };
         format!(
@@ -427,8 +429,8 @@ fn verify_records(client: &ClientWriteStats) -> Result<()> {
 
     if client.missing > 0 {
         return Err(Error::failed(format!(
-            "{} records are missing, although they were acknowledged",
-            client.missing
+            "{} missing",
+            format_count(client.missing, "acknowledged record is")
         ))
         .hint(
             "change nothing; `mfsctl support-bundle` collects the data needed to find the cause",
@@ -489,7 +491,7 @@ mod tests {
             |writes: ClientWriteStats| verify_records(&writes).unwrap_err().to_json().to_string();
         assert!(
             failure(ClientWriteStats { missing: 2, ..complete.clone() })
-                .contains("2 records are missing")
+                .contains("2 acknowledged records are missing")
         );
         assert!(
             failure(ClientWriteStats { read_back_error: Some("timeout".into()), ..complete })

@@ -20,6 +20,7 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::health::copy_loss;
 use crate::health::preflight::classes;
+use crate::plural::format_count;
 use crate::report::{self, format, table};
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;
@@ -288,8 +289,9 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
         };
         files.create_class(class)?;
         report::print_message(&format!(
-            "created the storage class {} with {copies} replicas",
-            class.name
+            "created the storage class {} with {}",
+            class.name,
+            format_count(copies, "replica")
         ));
         files.set_policy(entry.inode, &request.policy, recursive)
     })?;
@@ -360,8 +362,11 @@ fn check_replica_placement(
     let fit = class.keep_on.fit(class.modes[0], &master_report.chunkservers);
     let copies = fit.required;
     if fit.placed < copies {
-        let message =
-            format!("{copies} replicas are requested, but only {} can be created", fit.placed);
+        let message = format!(
+            "{} requested, but only {} can be created",
+            format_count(copies, "replica is"),
+            fit.placed
+        );
         if will_wait {
             return Err(Error::new(
                 ErrorKind::Refused,

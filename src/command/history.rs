@@ -9,6 +9,7 @@ use crate::engine::history::{self, RecordedRun};
 use crate::error::{Error, Result, quote_if_needed};
 use crate::fact::journal::RunResult;
 use crate::inventory::layout::JOURNAL_FILE;
+use crate::plural::format_count;
 use crate::report;
 use crate::report::format::{
     format_duration, format_ms_as_seconds, sanitize_keeping_colors, sanitize_line,
@@ -55,7 +56,8 @@ pub fn run_history(context: &CommandContext, args: &HistoryArgs) -> Result<()> {
     };
     if damaged_lines > 0 {
         report::print_message(&format!(
-            "warning: {damaged_lines} lines of the journal are damaged and were skipped"
+            "warning: {} skipped in the journal",
+            format_count(damaged_lines, "damaged line was")
         ));
     }
     if let Some(id) = &args.run {

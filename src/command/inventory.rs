@@ -17,8 +17,8 @@ use crate::inventory::model::Cluster;
 use crate::inventory::select::ROLE_SELECTORS;
 use crate::inventory::suggest::format_word_list;
 use crate::inventory::{self, Diagnostic, LoadOptions};
+use crate::plural::format_count;
 use crate::report;
-use crate::report::format::format_count;
 use crate::report::mask::SecretMasker;
 
 /// The note of `inventory init` when it makes the masters chunkservers, because only one other

@@ -18,6 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::value::ValueError;
 use crate::inventory::value::duration::DurationRule;
 use crate::inventory::value::size::SizeRule;
+use crate::plural::{format_all, format_count};
 use crate::report::{self, table};
 
 /// The help heading of the options that all subcommands of `lab` share.
@@ -375,9 +376,14 @@ fn run_lab_up(context: &CommandContext, dirs: &LabDirs, name: &str, args: LabUpA
     let nodes = started.lab.spec().nodes.len();
     let seconds = started_at.elapsed().as_secs_f64();
     report::print_message(&match started.booted.len() {
-        0 => format!("lab {name}: all {nodes} nodes are already running ({seconds:.1} s)"),
+        0 => {
+            format!("lab {name}: {} already running ({seconds:.1} s)", format_all(nodes, "node is"))
+        }
         booted => {
-            format!("lab {name}: {booted} of {nodes} nodes booted, all answer ssh ({seconds:.1} s)")
+            format!(
+                "lab {name}: {booted} of {} booted, all answer ssh ({seconds:.1} s)",
+                format_count(nodes, "node")
+            )
         }
     });
     report::print_message(&format_lab_usage(name, &started.lab.inventory_file()));

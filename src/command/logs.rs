@@ -14,6 +14,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::log::{NodeLogLine, count_misordered_lines};
 use crate::inventory::layout::logs::{LOG_SOURCE_NAMES, LogSource, log_sources};
 use crate::inventory::model::{Cluster, Node};
+use crate::plural::format_count;
 use crate::report::logs::LogFormatter;
 use crate::report::{self, redact};
 use crate::workflow::nodes;
@@ -239,9 +240,9 @@ fn merge_logs<'a>(
         );
         if matching.len() > selection.lines {
             note(&format!(
-                "only the last {} lines are shown; use --lines for more, or --until for earlier \
+                "only the last {} shown; use --lines for more, or --until for earlier \
                  ones",
-                selection.lines
+                format_count(selection.lines, "line is")
             ));
         } else if log.truncated {
             let what = if selection.grep.is_some() { "searched" } else { "shown" };
@@ -251,7 +252,7 @@ fn merge_logs<'a>(
         }
 
         if log.unparsed_lines > 0 {
-            note(&format!("{} lines are damaged and were skipped", log.unparsed_lines));
+            note(&format!("{} skipped", format_count(log.unparsed_lines, "damaged line was")));
         }
         if log.from_files {
             note(
@@ -271,8 +272,9 @@ fn merge_logs<'a>(
         let skewed: Vec<String> =
             skewed.map(|a| format!("{} {:+.2} s", a.node, a.clock.ahead)).collect();
         notes.push(format!(
-            "clocks differ ({} from the control node's): {count} lines are out of order",
-            skewed.join(", ")
+            "clocks differ ({} from the control node's): {} out of order",
+            skewed.join(", "),
+            format_count(count, "line is")
         ));
     }
     (lines, notes)
@@ -428,7 +430,7 @@ mod tests {
         assert_eq!(close(0.0).len(), 0);
         let notes = close(90.0);
         assert!(
-            notes.len() == 1 && notes[0].contains("node2 +90.0") && notes[0].contains("1 lines"),
+            notes.len() == 1 && notes[0].contains("node2 +90.0") && notes[0].contains("1 line is"),
             "{notes:?}"
         );
     }

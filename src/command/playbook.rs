@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::playbook::{self, EMBEDDED_PLAYBOOKS};
+use crate::plural::format_count;
 use crate::report;
 use crate::report::table::{self, plain_cell};
 use crate::step;
@@ -117,7 +118,11 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
                     &playbook::load_embedded_playbook("upgrade")?,
                 )?;
             }
-            report::print_data(&format!("ok: {}, {} stages", playbook.name, playbook.stages.len()));
+            report::print_data(&format!(
+                "ok: {}, {}",
+                playbook.name,
+                format_count(playbook.stages.len(), "stage")
+            ));
         }
     }
     Ok(())

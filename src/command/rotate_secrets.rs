@@ -15,6 +15,7 @@ use crate::health::clients;
 use crate::health::unknown_users::mounts_cut_off_by_new_password;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::PlanScope;
+use crate::plural::format_count;
 use crate::report;
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::inventory_copy::store_edited_inventory_copy;
@@ -151,7 +152,11 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
-    let question = format!("{} new secrets on {} hosts", draft.secret_count, hosts.len());
+    let question = format!(
+        "{} on {}",
+        format_count(draft.secret_count, "new secret"),
+        format_count(hosts.len(), "host")
+    );
     change::confirm_plan(&mut operation, &job.plan, false, args.change.yes, &question)?;
     draft.write_files()?;
 

@@ -14,6 +14,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
 use crate::files::access::RequiredAccess;
 use crate::files::path;
+use crate::plural::format_count;
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_path, json_with_paths};
 use crate::workflow::operation::Operation;
@@ -435,9 +436,9 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
     })?;
 
     let prompt = format!(
-        "{} snapshots with {} files will be deleted permanently",
-        paths.len(),
-        format::format_number(count)
+        "{} with {} will be deleted permanently",
+        format_count(paths.len(), "snapshot"),
+        format_count(format::format_number(count), "file")
     );
     files::confirm_file_change(&mut operation, yes, &prompt)?;
 
@@ -465,7 +466,7 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
             paths.iter().map(|path| (path, json!({}))),
         );
     } else {
-        report::print_message(&format!("{} snapshots removed", paths.len()));
+        report::print_message(&format!("{} removed", format_count(paths.len(), "snapshot")));
     }
     Ok(())
 }

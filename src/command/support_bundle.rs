@@ -12,6 +12,7 @@ use crate::archive::parent_directory;
 use crate::cli::time_args;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
+use crate::plural::format_count;
 use crate::report::{self, format};
 
 /// Collect diagnostic data for support, with secrets masked
@@ -74,7 +75,7 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
             .hint("name a file in an existing directory with --to"));
     }
 
-    report::print_message(&format!("querying {} nodes …", cluster.nodes.len()));
+    report::print_message(&format!("querying {} …", format_count(cluster.nodes.len(), "node")));
     let collected = collect::collect_support_data(
         &cluster,
         context.fleet(&cluster),
@@ -100,10 +101,10 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
     }
 
     let mut text = format!(
-        "{}  {}, {} files\n",
+        "{}  {}, {}\n",
         path.display(),
         format::format_bytes(size),
-        contents.files.len()
+        format_count(contents.files.len(), "file")
     );
     for item in &contents.missing {
         text.push_str(&format!(

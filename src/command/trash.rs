@@ -19,6 +19,7 @@ use crate::error::{Error, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::trash::{self, DeletionTimeRange, SelectedTrashFile, TrashPattern};
 use crate::inventory::suggest::format_word_list;
+use crate::plural::format_count;
 use crate::report::format;
 use crate::report::monitor::ProgressMonitor;
 use crate::workflow::files;
@@ -227,7 +228,7 @@ fn scan_trash(
                 monitor,
                 "searching the trash",
                 fraction,
-                format!("{} files", format::format_number(count as u64)),
+                format_count(format::format_number(count as u64), "file"),
             );
             check_interrupt()
         })
@@ -239,9 +240,10 @@ fn scan_trash(
     if selected.truncated_paths > 0 {
         let count = format::format_number(selected.truncated_paths as u64);
         monitor.print_note(&format!(
-            "note: MooseFS kept only the end of the path for {count} other deleted files, because \
+            "note: MooseFS kept only the end of the path for {}, because \
              it was too long: name the file or its parent directory, without slashes; `restore` \
-             needs --to for these files"
+             needs --to for these files",
+            format_count(count, "other deleted file")
         ));
     }
 
@@ -284,7 +286,7 @@ fn find_in_trash(
             monitor,
             "reading the trash",
             fraction,
-            format!("{} files", format::format_number(all.len() as u64)),
+            format_count(format::format_number(all.len() as u64), "file"),
         );
         ControlFlow::Continue(())
     })?;

@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::files::access::RequiredAccess;
 use crate::files::path::display_path;
 use crate::inventory::value::duration::{LONG_TERM, MAX_TRASHTIME};
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::file_settings::{self, PathTargetArgs};
 use crate::workflow::files;
@@ -130,10 +131,10 @@ fn describe_changes(
         {
             let [from, to] = [old.value, new].map(format_exact_hours);
             lines.push(format!(
-                "{}: {from} → {to} for {} files and {} directories",
+                "{}: {from} → {to} for {} and {}",
                 display_path(path),
-                old.files,
-                old.directories
+                format_count(old.files, "file"),
+                format_count(old.directories, "directory")
             ));
         }
     }

@@ -17,6 +17,8 @@ use tracing::{debug, trace};
 
 use self::protocol::LoggedStream;
 
+use crate::plural::format_count;
+
 /// An argument with more bytes, usually a script, is logged only at the level `trace`.
 const ARGUMENT_LIMIT: usize = 400;
 /// Longer output is logged by its size. Cutting it before it is masked could separate a secret from
@@ -117,7 +119,7 @@ impl<'a> LoggedCommand<'a> {
 /// Returns the command line as far as it may be logged, with long arguments replaced by their size.
 fn summarize_argv(request: &CommandRequest) -> String {
     if request.log_detail == LogDetail::SizesOnly {
-        return format!("<{} words>", request.argv.len());
+        return format!("<{}>", format_count(request.argv.len(), "word"));
     }
     let summarize = |word: &String| {
         if word.len() > ARGUMENT_LIMIT {

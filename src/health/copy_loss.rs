@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use crate::plural::format_count;
+
 use moosefs::protocol::{ChunkserverInfo, PlacementFit, StorageClass, StoragePhase};
 
 /// A predicted loss for the files of one storage class: fewer copies than now, or fewer on
@@ -48,13 +50,14 @@ impl fmt::Display for CopyLoss {
         };
         write!(
             f,
-            "{}: {after} instead of {before} replicas{qualifier}",
-            self.class.replace(char::is_control, "?")
+            "{}: {after} instead of {}{qualifier}",
+            self.class.replace(char::is_control, "?"),
+            format_count(before, "replica")
         )?;
         if !self.missing_labels.is_empty() {
             write!(f, ", missing: {}", self.missing_labels.join(", "))?;
         }
-        if self.files > 0 { write!(f, " ({} files)", self.files) } else { Ok(()) }
+        if self.files > 0 { write!(f, " ({})", format_count(self.files, "file")) } else { Ok(()) }
     }
 }
 
@@ -235,7 +238,7 @@ mod tests {
         classes[0].keep_on = ChunkPlacement::parse("A").unwrap();
         assert_eq!(
             format_losses(&lost(&classes))[0],
-            "new files of rooms: 0 instead of 1 replicas, missing: B (7 files)"
+            "new files of rooms: 0 instead of 1 replica, missing: B (7 files)"
         );
         assert!(lost(&classes)[0].leaves_no_copies());
     }

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::fact::drbd_status::{DrbdDataState, DrbdResource, DrbdResourceRole, is_replicating};
 use crate::fact::ha_report::WitnessVoteState;
+use crate::plural::format_count;
 use crate::step::ha_agent::switchover::ForceLevel;
 
 /// A summary of the witnesses' answers about who holds their votes.
@@ -64,8 +65,10 @@ impl WitnessVoteCounts {
         let answers = match self.total {
             0 => "there are no witnesses".to_owned(),
             total => format!(
-                "{} of {total} witnesses answer, {} of them vote for {peer}",
-                self.answered, self.held_by_peer
+                "{} of {}, {} for {peer}",
+                self.answered,
+                format_count(total, "witness answers"),
+                format_count(self.held_by_peer, "votes")
             ),
         };
 

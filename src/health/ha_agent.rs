@@ -11,6 +11,7 @@ use super::rules::{failover, volume_space};
 use super::{CLUSTER, Finding, Findings, Severity, drbd, quorum_wait, rollback};
 use crate::fact::drbd_status::DrbdConnectionState;
 use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, WitnessVoteState};
+use crate::plural::format_count;
 use crate::step::ha_agent::split_brain::TWO_MASTERS_HOLD_REASON;
 
 /// A master's name and its HA agent's report, or the reason why there is none.
@@ -335,9 +336,9 @@ fn check_witnesses_can_vote(
     let silent = witnesses_in(WitnessVoteState::Silent);
     if !silent.is_empty() {
         let message = format!(
-            "{} of {} witnesses do not answer: {}",
+            "{} of {} not answer: {}",
             silent.len(),
-            votes.len(),
+            format_count(votes.len(), "witness does"),
             silent.join(", ")
         );
         if majority_answered {
@@ -356,9 +357,9 @@ fn check_witnesses_can_vote(
     let abstaining = witnesses_in(WitnessVoteState::Abstains);
     if !abstaining.is_empty() {
         let message = format!(
-            "{} of {} witnesses have lost their state and give no vote: {}",
+            "{} of {} lost the saved state and cannot vote: {}",
             abstaining.len(),
-            votes.len(),
+            format_count(votes.len(), "witness has"),
             abstaining.join(", ")
         );
         findings.add(&ha_agent::WITNESS_ABSTAINS, &report.node, message, "all can vote");
@@ -656,7 +657,7 @@ mod tests {
                 b.witness_list_outdated = true
             }),
             (
-                "warning m1: 1 of 1 witnesses have lost their state and give no vote: 10.0.0.1",
+                "warning m1: 1 of 1 witness has lost the saved state and cannot vote: 10.0.0.1",
                 |a, _| {
                     a.votes =
                         Some([("10.0.0.1".parse().unwrap(), WitnessVoteState::Abstains)].into())

@@ -8,6 +8,7 @@ use super::catalogue::{moosefs, slow};
 use super::usage::{ClientUsage, ClusterUsage, NodeUsage, ProgramUsage};
 use super::{Finding, Findings, Severity};
 use crate::inventory::model::{Cluster, NodeRole};
+use crate::plural::format_count;
 
 const SLOW_RULE: &str = "slow";
 
@@ -196,7 +197,7 @@ fn check_background_work(usage: &ClusterUsage, findings: &mut Findings) {
         findings.add(
             &slow::SLOW_COPIES,
             name,
-            format!("{copied} chunks were replicated in the last minute"),
+            format!("{} replicated in the last minute", format_count(copied, "chunk was")),
             "little replication",
         );
     }
@@ -315,9 +316,12 @@ fn describe_client_operations(client: &ClientUsage) -> String {
         .find(|(_, kinds)| total > 0.0 && operation_rate(client, kinds) * 10.0 >= total)
     {
         Some((verb, kinds)) => {
-            format!("{:.0} files {verb} per second", operation_rate(client, kinds))
+            format!(
+                "{} {verb} per second",
+                format_count(format!("{:.0}", operation_rate(client, kinds)), "file")
+            )
         }
-        None => format!("{total:.0} metadata requests per second"),
+        None => format!("{} per second", format_count(format!("{total:.0}"), "metadata request")),
     }
 }
 

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::fact::drbd_status::DrbdConnectionState;
 use crate::fact::volume_side::{GenerationIds, VolumeSide};
+use crate::plural::format_count;
 
 /// How the DRBD data generations of the two sides relate to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -396,9 +397,9 @@ fn recommend_side_to_keep(
     let worse = 1 - better;
     let (more, less) = if better == 0 { (a, b) } else { (b, a) };
     let reason = format!(
-        "{} made {} changes to files on its own, {} made {}",
+        "{} made {} to files on its own, {} made {}",
         name(better),
-        more.file_changes,
+        format_count(more.file_changes, "change"),
         name(worse),
         less.file_changes
     );

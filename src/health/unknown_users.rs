@@ -9,6 +9,7 @@ use super::{ClusterReport, MasterQueryResult};
 use crate::inventory::export;
 use crate::inventory::layout::high_availability::{CLUSTER_REMOVAL_REASON, HA_CONF};
 use crate::inventory::model::{Cluster, ExportRule, NodeRole};
+use crate::plural::format_count;
 use crate::step::{ClusterState, facts_of};
 
 /// Describes each connected client mount and chunkserver that is not in the inventory. With
@@ -44,7 +45,11 @@ pub fn find_unknown_users(
     let servers = report.unknown_chunkservers().filter(|s| s.connected);
     Ok(users
         .chain(servers.map(|s| {
-            format!("chunkserver {} is connected, and has {} chunks", s.address, s.chunks)
+            format!(
+                "chunkserver {} is connected, and has {}",
+                s.address,
+                format_count(s.chunks, "chunk")
+            )
         }))
         .collect())
 }

@@ -21,6 +21,7 @@ use super::encoding;
 use super::rule::InputProblem;
 use super::secret::Secret;
 use super::source::SecretSource;
+use crate::plural::format_count;
 
 /// Longest time a `!command` may take.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -156,8 +157,9 @@ impl SecretResolver {
         if readers != recipients.len() {
             let given = recipients.len();
             return Err(unable(format!(
-                "the old secret is encrypted for {readers} keys, but the given identities include \
-                 {given} of them"
+                "the old secret is encrypted for {}, but the given identities include \
+                 {given} of them",
+                format_count(readers, "key")
             )));
         }
         encrypt_armoured(&recipients, secret).map_err(unable)

@@ -23,6 +23,7 @@ use self::scrubber::Scrubber;
 use super::monitor;
 use crate::error::{Error, Result};
 use crate::inventory::secret::Secret;
+use crate::plural::format_count;
 
 /// The environment variable that holds the filter.
 pub const FILTER_VARIABLE: &str = "MFSCTL_LOG";
@@ -77,8 +78,8 @@ pub fn pause_on_terminal<T>(view: impl FnOnce() -> T) -> T {
     let dropped = dropped_lines().take().unwrap_or_default();
     if dropped > 0 {
         super::print_message(&format!(
-            "{dropped} lines of the debug log were dropped while the screen was in use; add 2>FILE \
-             to keep them"
+            "the debug log lost {} while the screen was in use; add 2>FILE to keep all of it",
+            format_count(dropped, "line")
         ));
     }
     result
@@ -195,7 +196,7 @@ fn truncate_middle(text: &str, limit: usize) -> String {
     }
     let head: String = text.chars().take(half).collect();
     let tail: String = text.chars().skip(length - half).collect();
-    format!("{head}[… {} characters omitted …]{tail}", length - 2 * half)
+    format!("{head}[… {} omitted …]{tail}", format_count(length - 2 * half, "character"))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::format::{format_count, sanitize_line, wrap_paragraph};
+use super::format::{sanitize_line, wrap_paragraph};
 use super::status::{colorize_by_severity, health_headline, severity_tone};
 use super::table::{CellTone, TableCell, plain_cell, render_table_within};
 use crate::fact::reachability::PortReachability;
@@ -13,6 +13,7 @@ use crate::health::doctor::is_auto_fixable;
 use crate::health::ports::{ExpectedPortState, PortProbe};
 use crate::health::usage::ClusterUsage;
 use crate::health::{Finding, Severity, is_healthy};
+use crate::plural::format_count;
 
 /// Version of the JSON format. It is incremented when a field changes its meaning or is removed.
 const JSON_FORMAT_VERSION: u32 = 1;

@@ -4,6 +4,7 @@ use super::format::{format_ms_as_seconds, sanitize_line};
 use super::{preflight, switchover};
 use crate::fact::journal::DrillRecord;
 use crate::health::preflight::CheckResult;
+use crate::plural::format_count;
 
 /// Renders a drill's checks, the timings of each move, the longest service gap, and the result of
 /// the test client's writes.
@@ -33,9 +34,9 @@ pub fn render_drill_result(
                 format!("{} missing", client.missing)
             };
             out.push_str(&format!(
-                "{} wrote {} records to {}: longest write {}, {} failed, {missing}\n",
+                "{} wrote {} to {}: longest write {}, {} failed, {missing}\n",
                 client.node,
-                client.records,
+                format_count(client.records, "record"),
                 sanitize_line(&client.mount),
                 format_ms_as_seconds(client.longest_ms),
                 client.failed

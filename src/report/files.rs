@@ -15,6 +15,7 @@ use super::format;
 use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::files::path;
 use crate::files::trash::SelectedTrashFile;
+use crate::plural::format_count;
 
 /// Formats a Unix time from the master as date and time in the time zone of `zone`.
 pub fn format_master_time(seconds: u32, zone: &Zoned) -> String {
@@ -175,8 +176,7 @@ pub fn render_copy_counts(counts: &CopyHistogram, color: bool) -> String {
         let label = match copies {
             0 => "missing".to_owned(),
             10 => "10 or more replicas".to_owned(),
-            1 => "1 replica".to_owned(),
-            n => format!("{n} replicas"),
+            n => format_count(n, "replica"),
         };
         let tone = [CellTone::Bad, CellTone::Warn].get(copies).copied().unwrap_or(CellTone::Plain);
         vec![(label, tone), plain_cell(format::format_number(u64::from(*count)))]

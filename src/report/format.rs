@@ -27,11 +27,6 @@ pub fn format_number(number: u64) -> String {
     indicatif::HumanCount(number).to_string()
 }
 
-/// Formats a number with a noun in the singular or plural: `1 action`, `12 actions`.
-pub fn format_count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// Formats a Unix time as date and time in the operator's time zone.
 pub fn format_local_time(unix_seconds: u64) -> String {
     let moment =

@@ -12,6 +12,7 @@ use crate::fact::ha_report::{
 use crate::health::ha_agent::NamedAgentReport;
 use crate::health::{Finding, Severity, is_healthy};
 use crate::inventory::model::Cluster;
+use crate::plural::format_count;
 
 /// One row of the table: the layer's name, and a function that renders its state on one master.
 type HaStatusRow = (&'static str, fn(&Cluster, &HaReport) -> TableCell);
@@ -144,7 +145,7 @@ fn quorum_cell(report: &HaReport) -> TableCell {
         Some(votes) => votes,
     };
     let free = votes.iter().filter(|(_, vote)| matches!(vote, WitnessVoteState::Free)).count();
-    let counts = format!("{free} of {} votes are free", votes.len());
+    let counts = format!("{free} of {} free", format_count(votes.len(), "vote is"));
     if free * 2 > votes.len() {
         text_cell(format!("available: {counts}"), CellTone::Good)
     } else {

@@ -2,6 +2,7 @@
 
 use super::preflight::{render_check_results, render_results_table};
 use crate::health::ok_to_stop::{CountBounds, StopAssessment, StopSafety};
+use crate::plural::format_count;
 
 /// Renders the reasons for and against stopping the nodes, the remedies, the expected impact and
 /// the conclusion. The checks of a safe stop share one line, unless `verbose` is set.
@@ -58,9 +59,9 @@ fn render_stop_impact(assessment: &StopAssessment) -> String {
 
     if !impact.mounts.is_empty() {
         lines.push(format!(
-            "mounts that become unavailable: {} ({} files open)",
+            "mounts that become unavailable: {} ({} open)",
             impact.mounts.join(", "),
-            impact.open_files
+            format_count(impact.open_files, "file")
         ));
     }
     lines.iter().map(|line| format!("{line}\n")).collect()

@@ -7,11 +7,12 @@ use remote::shell;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
-use super::format::{format_count, sanitize_lines};
+use super::format::sanitize_lines;
 use super::mask::{SecretMasker, mask_values_after_keys};
 use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::engine::run::{HostResult, StopKind};
 use crate::playbook::plan::{ClusterPlan, HostPlan};
+use crate::plural::format_count;
 use crate::step::config::file::ManagedFile;
 use crate::step::{ActionKind, GuardFailurePolicy, HostAction, StepOutcome, StepRefusal};
 

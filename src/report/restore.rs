@@ -11,6 +11,7 @@ use crate::health::restore::{
     RatedSource, RestoreAssessment, RestoreChoice, RestoreLoss, SourceRating,
 };
 use crate::inventory::model::Cluster;
+use crate::plural::format_count;
 
 /// Width that the other columns need next to the column of source names.
 const OTHER_COLUMNS_WIDTH: u16 = 90;
@@ -138,8 +139,8 @@ pub fn describe_restore_loss(loss: &RestoreLoss) -> String {
         (None, None) => "nothing".to_owned(),
         (Some(range), None) => {
             format!(
-                "{} changes, {} to {}, {times}",
-                format_number(range.to - range.from + 1),
+                "{}, {} to {}, {times}",
+                format_count(format_number(range.to - range.from + 1), "change"),
                 range.from,
                 range.to
             )
@@ -185,8 +186,8 @@ fn restore_source_cells(source: &RatedSource) -> Vec<TableCell> {
     let dash = || "-".to_owned();
     let behind = match (source.changes_behind, source.seconds_behind) {
         (None | Some(0), _) => dash(),
-        (Some(n), None) => format!("{} changes", format_number(n)),
-        (Some(n), Some(s)) => format!("{} changes, {s} s", format_number(n)),
+        (Some(n), None) => format_count(format_number(n), "change"),
+        (Some(n), Some(s)) => format!("{}, {s} s", format_count(format_number(n), "change")),
     };
     vec![
         plain_cell(&source.name),

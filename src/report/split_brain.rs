@@ -9,6 +9,7 @@ use crate::health::split_brain::{
     ExclusiveChanges, GenerationRelation, ReplicationDiagnosis, SplitBrainReport,
 };
 use crate::inventory::model::Cluster;
+use crate::plural::format_count;
 
 /// Renders the diagnosis of the two DRBD copies. Unless they are in sync, adds a side-by-side
 /// comparison and the next step; in a split brain, also the side to keep.
@@ -153,8 +154,8 @@ pub fn describe_discarded_changes(
         "an unknown number of changes: the changelogs do not reach back to the split; they contain "
     };
     Some(format!(
-        "{caveat}{} changes ({} of them on files), {from} to {to}, made from {} to {}",
-        format_number(changes.count as u64),
+        "{caveat}{} ({} of them on files), {from} to {to}, made from {} to {}",
+        format_count(format_number(changes.count as u64), "change"),
         format_number(changes.file_changes as u64),
         format_local_time(begin),
         format_local_time(end)

@@ -11,12 +11,13 @@ mod summary;
 
 use serde_json::{Value, json};
 
-use super::format::{format_count, format_duration, sanitize_line, wrap_paragraph};
+use super::format::{format_duration, sanitize_line, wrap_paragraph};
 use super::table::{CellTone, TableCell, render_table_within};
 use crate::health::catalogue::ha_agent::STOPPED_ON_PURPOSE;
 use crate::health::warm_standby::WarmStandbyView;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// Version of the JSON format. It is incremented when a field changes its meaning or is removed.
 const JSON_FORMAT_VERSION: u32 = 1;
@@ -53,13 +54,12 @@ pub fn health_headline(findings: &[Finding]) -> String {
     let warnings = count(Severity::Warning);
     let notices = count(Severity::Notice);
     let mut parts = Vec::new();
-    for (number, singular, plural) in [
-        (critical, "critical", "critical"),
-        (warnings, "warning", "warnings"),
-        (notices, "notice", "notices"),
-    ] {
+    if critical > 0 {
+        parts.push(format!("{critical} critical"));
+    }
+    for (number, noun) in [(warnings, "warning"), (notices, "notice")] {
         if number > 0 {
-            parts.push(format!("{number} {}", if number == 1 { singular } else { plural }));
+            parts.push(format_count(number, noun));
         }
     }
 

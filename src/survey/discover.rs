@@ -13,6 +13,7 @@ use crate::fact::network::{self, InterfaceAddress};
 use crate::fact::network_location::{self, NetworkLocation};
 use crate::fact::system;
 use crate::inventory::model::{MIN_VOLUME_BYTES, Node, NodeSshConfig};
+use crate::plural::format_count;
 
 /// The facts about a machine that are needed to write an inventory for it.
 #[derive(Debug, Clone, PartialEq)]
@@ -162,7 +163,9 @@ fn describe_signatures(probe: &DeviceScan) -> Vec<String> {
         (Some(fs), _, _) => {
             probe.label().map_or_else(|| fs.to_owned(), |label| format!("{fs} {label:?}"))
         }
-        (None, Some(table), _) => format!("{table} table, {} partitions", probe.partitions.len()),
+        (None, Some(table), _) => {
+            format!("{table} table, {}", format_count(probe.partitions.len(), "partition"))
+        }
         (None, None, Some(why)) => format!("not readable: {why}"),
         (None, None, None) => probe
             .foreign_data
@@ -215,7 +218,7 @@ mod tests {
         let blocks = block::parse_block_devices(text).unwrap();
         assert_eq!(
             describe_disk_usage(&blocks, "/dev/sda"),
-            ["in use: /", "gpt table, 1 partitions", "ext4"]
+            ["in use: /", "gpt table, 1 partition", "ext4"]
         );
         assert!(describe_disk_usage(&blocks, "/dev/sdb").is_empty());
         assert_eq!(describe_disk_usage(&blocks, "/dev/sdc").len(), 1);

@@ -21,6 +21,7 @@ use crate::fact::journal::RunResult;
 use crate::fact::mount::{self, MountEntry, MountFacts};
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{Cluster, Node};
+use crate::plural::format_count;
 use crate::report;
 use crate::report::backup::BackupSummary;
 use crate::step::ClusterState;
@@ -127,8 +128,9 @@ fn prune_backups(
         backups.iter().filter(|backup| backup.path.as_path() > just_created).count()
     {
         report::print_message(&format!(
-            "warning: {future} backups are dated in the future, and are kept: check this machine's \
-             clock"
+            "warning: {} dated in the future, and therefore kept: check this machine's \
+             clock",
+            format_count(future, "backup is")
         ));
     }
     store.prune_backups(cluster, keep as usize, just_created)

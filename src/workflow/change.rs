@@ -16,8 +16,8 @@ use crate::inventory::layout::high_availability::{
 use crate::inventory::layout::moosefs::{MASTER_CFG, MOUNTS_DIR};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::{ClusterPlan, HostPlan};
+use crate::plural::format_count;
 use crate::report;
-use crate::report::format::format_count;
 use crate::step::config::file::ManagedFile;
 use crate::step::ha_agent::installation;
 use crate::step::lifecycle::removal;
@@ -250,7 +250,8 @@ pub fn ensure_preflight_passed(
         return Ok(());
     }
 
-    let mut message = format!("{} of {} preflight checks failed", failed.len(), checks.len());
+    let mut message =
+        format!("{} of {} failed", failed.len(), format_count(checks.len(), "preflight check"));
     if operation.context.is_json() {
         message.push_str(&report::preflight::format_failed_checks(checks));
     }

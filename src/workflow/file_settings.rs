@@ -157,7 +157,7 @@ pub fn apply_to_paths(
         0 => Ok(()),
         refused => Err(Error::new(
             ErrorKind::Incomplete,
-            format!("the master refused the change for {refused} files and directories"),
+            format!("the master refused the change for {refused} of the files and directories"),
         )),
     }
 }

@@ -29,6 +29,7 @@ use crate::files::access::{self, AccessRoute, RequiredAccess};
 use crate::files::path;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
 use crate::inventory::model::Cluster;
+use crate::plural::format_count;
 use crate::report::monitor::ProgressMonitor;
 use crate::report::{self, format};
 use crate::workflow::operation::Operation;
@@ -359,11 +360,7 @@ pub fn finish_file_change<T>(operation: &mut Operation, result: Result<T>) -> Re
 
 /// Formats a number of files and their total size: `12 files, 3.4 GiB`.
 pub fn format_file_total(count: usize, bytes: u64) -> String {
-    let files = if count == 1 {
-        "1 file".to_owned()
-    } else {
-        format!("{} files", format::format_number(count as u64))
-    };
+    let files = format_count(format::format_number(count as u64), "file");
     format!("{files}, {}", format::format_bytes(bytes))
 }
 

@@ -24,6 +24,7 @@ use crate::fact::conversion::ConversionPhase;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::inventory::secret::Secret;
 use crate::playbook::plan::ClusterPlan;
+use crate::plural::format_count;
 use crate::report;
 use crate::report::mask::SecretMasker;
 use crate::report::monitor::ProgressMonitor;
@@ -247,7 +248,11 @@ impl<'a> Operation<'a> {
         let line = line.map_err(|e| Error::aborted(e.kind, e.message()).with_hints(e.hints))?;
         line.ok_or_else(|| {
             let minutes = timeout.as_secs() / 60;
-            Error::aborted(ErrorKind::Refused, format!("no answer for {minutes} minutes")).hint(
+            Error::aborted(
+                ErrorKind::Refused,
+                format!("no answer for {}", format_count(minutes, "minute")),
+            )
+            .hint(
                 "other operators can work on the cluster again; run the command again when you are \
                  back",
             )

@@ -10,8 +10,8 @@ use crate::context::CommandContext;
 use crate::engine::run::{self, HostResult, HostResults, StopKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::plural::{format_all, format_count};
 use crate::report;
-use crate::report::format::format_count;
 use crate::workflow::operation::{Operation, RunRecord};
 
 /// The hint for a run that stopped and can be repeated without doing anything twice.
@@ -132,8 +132,8 @@ fn format_success(results: &HostResults, idle_state: &str, seconds: u64) -> Stri
     let action_count: usize = results.values().map(|result| result.done.len()).sum();
     if action_count == 0 {
         return format!(
-            "nothing to do: all {} hosts are {idle_state} ({seconds} s)",
-            results.len()
+            "nothing to do: {} {idle_state} ({seconds} s)",
+            format_all(results.len(), "host is")
         );
     }
 

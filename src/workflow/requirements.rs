@@ -19,7 +19,7 @@ use crate::health::preflight::CheckName;
 use crate::health::requirements::{self, UnmetRequirement};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::ClusterPlan;
-use crate::report::format::format_count;
+use crate::plural::format_count;
 use crate::step::{ClusterState, facts_of};
 use crate::survey::run_probes;
 

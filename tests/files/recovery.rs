@@ -116,7 +116,7 @@ fn all_includes_deleted_files_and_gives_up_replicas_without_data() {
     cluster.run_shell("rm file");
 
     let (status, _, err) = cluster.run_mfsctl(&["file", "repair", "--all", "--yes"]);
-    assert!(status == 0 && err.contains("/file (deleted): 1 chunks were zeroed"), "{err}");
+    assert!(status == 0 && err.contains("/file (deleted): 1 chunk was zeroed"), "{err}");
 
     let (status, _, err) = cluster.run_mfsctl(&["file", "repair", "--all", "--yes"]);
     assert!(status == 0 && err.contains("nothing is missing"), "{err}");

@@ -12,6 +12,7 @@ use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
+use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::workflow::files::{self, json_with_paths};
 use crate::workflow::operation::Operation;
@@ -102,7 +103,7 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
                         monitor,
                         "checking",
                         files_checked as f64 / total_files.max(1) as f64,
-                        format!("{} files", format::format_number(files_checked)),
+                        format_count(format::format_number(files_checked), "file"),
                     );
                     if interrupt.is_requested() {
                         Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"))
@@ -122,8 +123,8 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     print_damaged_files(context, &cluster.name, &damaged, counts.as_ref());
     if unlisted > 0 {
         let message = format!(
-            "{} missing chunks are in files that are not yet in the master's list",
-            format::format_number(unlisted)
+            "{} in files that are not yet in the master's list",
+            format_count(format::format_number(unlisted), "missing chunk is")
         );
         return Err(Error::failed(message)
             .hint("`mfsctl file check /` checks every file now, and lists the affected ones")
@@ -139,17 +140,16 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
         }
         if missing_in_deleted > 0 {
             report::print_message(&format!(
-                "{} missing chunks are in deleted files: `mfsctl trash list`",
-                format::format_number(missing_in_deleted)
+                "{} in deleted files: `mfsctl trash list`",
+                format_count(format::format_number(missing_in_deleted), "missing chunk is")
             ));
         }
         return Ok(());
     }
 
-    Err(Error::failed(format!(
-        "{} files have missing chunks",
-        format::format_number(damaged.len() as u64)
-    ))
+    Err(Error::failed(
+        format_count(format::format_number(damaged.len() as u64), "file has") + " missing chunks",
+    )
     .hint(RESTORE_CHUNKSERVERS_HINT)
     .hint(
         "`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` recovers \
@@ -234,7 +234,12 @@ fn print_damaged_files(
 
     let suffix = |file: &DamagedFile| if file.deleted { " (deleted file)" } else { "" };
     let printed_all = files::stream_lines(damaged, |f| {
-        format!("{} chunks missing{}  {}", f.missing_chunks, suffix(f), path::display_path(&f.path))
+        format!(
+            "{} missing{}  {}",
+            format_count(f.missing_chunks, "chunk"),
+            suffix(f),
+            path::display_path(&f.path)
+        )
     });
     if printed_all && let Some(counts) = counts {
         report::print_data(&report::files::render_copy_counts(counts, context.color));

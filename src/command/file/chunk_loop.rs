@@ -8,6 +8,7 @@ use moosefs::protocol::MasterReport;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -37,8 +38,8 @@ pub fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
         }
         if started_at.elapsed() > timeout {
             let message = format!(
-                "the master did not finish its check of all chunks within {} minutes",
-                timeout.as_secs() / 60
+                "the master did not finish its check of all chunks within {}",
+                format_count(timeout.as_secs() / 60, "minute")
             );
             return Err(Error::new(ErrorKind::Refused, message).nothing_changed().hint(
                 "`mfsctl status -v` shows the master's chunk operations; run this again later",

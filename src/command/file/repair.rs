@@ -24,6 +24,7 @@ use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
@@ -212,8 +213,8 @@ fn describe_consequences(plan: &RepairPlan, damaged: &[DamagedFile]) -> String {
     let mut parts = Vec::new();
     for (node, replicas) in plan.recoveries_by_node() {
         parts.push(format!(
-            "{} chunks will be recovered on {node}, whose chunkserver will be restarted",
-            replicas.len()
+            "{} will be recovered on {node}, whose chunkserver will be restarted",
+            format_count(replicas.len(), "chunk")
         ));
     }
 
@@ -223,9 +224,9 @@ fn describe_consequences(plan: &RepairPlan, damaged: &[DamagedFile]) -> String {
         damaged.iter().map(count_discarded).filter(|count| *count > 0).collect();
     if !discarded.is_empty() {
         parts.push(format!(
-            "{} chunks of {} files will be discarded permanently",
-            discarded.iter().sum::<usize>(),
-            discarded.len()
+            "{} of {} will be discarded permanently",
+            format_count(discarded.iter().sum::<usize>(), "chunk"),
+            format_count(discarded.len(), "file")
         ));
     }
     parts.join("; ")
@@ -362,12 +363,16 @@ fn repair_until_readable(
             };
             return Err(Error::new(
                 kind,
-                format!("{chunks} chunks are still missing: the master has not discarded them yet"),
+                format!(
+                    "{} still missing: the master has not finished discarding",
+                    format_count(chunks, "chunk is")
+                ),
             )
             .hint("run the same command again in a few minutes"));
         }
 
-        let note = format!("{chunks} chunks, {} s", started_at.elapsed().as_secs());
+        let note =
+            format!("{}, {} s", format_count(chunks, "chunk"), started_at.elapsed().as_secs());
         files::show_file_progress(
             &operation.monitor,
             "waiting for chunks that the master has locked",
@@ -395,13 +400,15 @@ fn print_repair_results<'a>(
         let path = path::display_path(path);
         let readable = (*unchanged as usize).saturating_sub(recovered);
         report::print_message(&format!(
-            "{path}: {erased} chunks were zeroed, {older} reverted to an older version, {readable} \
-             were readable"
+            "{path}: {} zeroed, {older} reverted to an older version, {} readable",
+            format_count(erased, "chunk was"),
+            format_count(readable, "was")
         ));
         if recovered > 0 {
             report::print_message(&format!(
-                "{path}: {recovered} chunks were recovered; their data is unverified, so check the \
-                 file"
+                "{path}: {} recovered; the data is unverified, so check the \
+                 file",
+                format_count(recovered, "chunk was")
             ));
         }
     }

@@ -6,6 +6,7 @@ use moosefs::protocol::files::{CHUNK_SIZE, ChunkCopies};
 
 use super::replicas::{RemainingReplicas, ReplicaFile};
 use crate::error::{Error, ErrorKind, Result};
+use crate::plural::format_count;
 use crate::report::format;
 
 const ZEROS_HINT: &str = "add --zeros to replace all damaged chunks of these files with zeros";
@@ -44,10 +45,9 @@ impl<'a> RepairPlan<'a> {
     pub fn describe(&self, chunk: &ChunkCopies) -> String {
         let effect = match self.remedies[&chunk.chunk] {
             ChunkRemedy::Recover(source) => format!(
-                "is recovered from the damaged replica on {}; its data is unverified, and {} \
-                 blocks of 64 KiB have wrong checksums",
+                "is recovered from the damaged replica on {}; its data is unverified, with wrong checksums in {} of 64 KiB",
                 source.node,
-                source.wrong_checksums.unwrap_or_default()
+                format_count(source.wrong_checksums.unwrap_or_default(), "block")
             ),
             ChunkRemedy::OlderVersion => {
                 "falls back to an older version; its data is unverified".to_owned()
@@ -100,7 +100,8 @@ impl<'a> RepairPlan<'a> {
             .count();
         if count > 0 && !self.wants_zeros {
             return Err(Error::refused(format!(
-                "{count} chunks have only replicas that are incomplete or unreadable"
+                "{} only replicas that are incomplete or unreadable",
+                format_count(count, "chunk has")
             ))
             .hint(ZEROS_HINT)
             .hint(

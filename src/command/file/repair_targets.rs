@@ -10,6 +10,7 @@ use crate::engine::interrupt::InterruptFlag;
 use crate::error::{Error, Result};
 use crate::files::access::{RequiredAccess, find_access_routes};
 use crate::files::path;
+use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
@@ -72,7 +73,7 @@ pub fn find_all_damaged_files(operation: &mut Operation) -> Result<Vec<RepairTar
             damaged.extend(filter_damaged(files, &inodes)?);
 
             checked += inodes.len() as u64;
-            let note = format!("{} files", format::format_number(checked));
+            let note = format_count(format::format_number(checked), "file");
             files::show_file_progress(monitor, "checking", checked as f64 / f64::from(total), note);
             ensure_not_interrupted(interrupt)
         })?;

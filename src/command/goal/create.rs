@@ -10,6 +10,7 @@ use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::files::access::RequiredAccess;
 use crate::health::preflight::classes;
 use crate::inventory::value::duration::{HOUR, LONG_TERM};
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;
@@ -120,8 +121,9 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
         );
     } else {
         report::print_message(&format!(
-            "created {}: {copies} replicas",
-            quote_if_needed(&args.name)
+            "created {}: {}",
+            quote_if_needed(&args.name),
+            format_count(copies, "replica")
         ));
     }
 
@@ -131,8 +133,9 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
         .filter(|p| p.required_chunkservers() > connected_servers)
     {
         report::print_message(&format!(
-            "warning: {places} needs {} chunkservers, but only {connected_servers} are connected",
-            places.required_chunkservers()
+            "warning: {places} needs {}, but only {} connected",
+            format_count(places.required_chunkservers(), "chunkserver"),
+            format_count(connected_servers, "is")
         ));
     }
     Ok(())

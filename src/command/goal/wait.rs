@@ -8,6 +8,7 @@ use moosefs::protocol::files::{CopyHistogram, DirectoryEntry, FileSystemSession,
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
+use crate::plural::{format_all, format_count};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -76,13 +77,13 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
 
             let replicated = total - pending;
             let note = format!(
-                "{} of {} chunks",
+                "{} of {}",
                 format::format_number(u64::from(replicated)),
-                format::format_number(u64::from(total))
+                format_count(format::format_number(u64::from(total)), "chunk")
             );
             files::show_file_progress(
                 &operation.monitor,
-                &format!("creating {copies} replicas"),
+                &format!("creating {}", format_count(copies, "replica")),
                 f64::from(replicated) / f64::from(total),
                 note,
             );
@@ -97,7 +98,9 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
                 let last_pending =
                     format::format_number(u64::from(last_pending.unwrap_or_default()));
                 return Err(interrupted_wait_error(&format!(
-                    "{last_pending} chunks have fewer than {copies} replicas"
+                    "{} fewer than {}",
+                    format_count(last_pending, "chunk has"),
+                    format_count(copies, "replica")
                 )));
             }
             operation.keep_alive()?;
@@ -155,15 +158,16 @@ fn count_copies_of_files(files: &mut FileSystemSession, inodes: &[Inode]) -> Res
 fn report_replication_result(total: u32, missing: u32, copies: u8) -> Result<()> {
     if missing > 0 {
         let message = format!(
-            "{} chunks are missing: they cannot be replicated",
-            format::format_number(u64::from(missing))
+            "{} missing and cannot be replicated",
+            format_count(format::format_number(u64::from(missing)), "chunk is")
         );
         return Err(Error::new(ErrorKind::Incomplete, message)
             .hint("`mfsctl file check PATH` lists the files"));
     }
     report::print_message(&format!(
-        "all {} chunks have {copies} replicas",
-        format::format_number(u64::from(total))
+        "{} {}",
+        format_all(format::format_number(u64::from(total)), "chunk has"),
+        format_count(copies, "replica")
     ));
     Ok(())
 }
@@ -213,6 +217,6 @@ mod tests {
     #[test]
     fn chunks_missing_from_the_start_are_reported_without_delay() {
         let error = wait_with_counts(&[[1, 1, 0], [1, 0, 1], [0, 0, 2]]).unwrap_err();
-        assert!(error.message().starts_with("1 chunks are missing"), "{error}");
+        assert!(error.message().starts_with("1 chunk is missing"), "{error}");
     }
 }

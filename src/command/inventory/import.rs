@@ -18,6 +18,7 @@ use crate::inventory::parse_inventory_text;
 use crate::inventory::starter::{DEFAULT_VIP_NAME, StarterInventory, StarterNode};
 use crate::inventory::suggest::format_word_list;
 use crate::inventory::workstation::read_inventory_file;
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::new_inventory::ssh_inventory_entries;
 
@@ -38,7 +39,10 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
         .iter()
         .position(|machine| is_vip_entry(args, machine))
         .and_then(|index| machines.remove(index).address);
-    report::print_message(&format!("{display_path} is {description}: {} machines", machines.len()));
+    report::print_message(&format!(
+        "{display_path} is {description}: {}",
+        format_count(machines.len(), "machine")
+    ));
 
     let vip_note = listed_vip.map(|vip| {
         format!("guessed: {DEFAULT_VIP_NAME} ({vip}) is the virtual IP, not a machine; see --vip")

@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::inventory::layout::{FAILOVER_TEST_MARKER, PENDING_DIR};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::{self, Playbook};
+use crate::plural::format_count;
 use crate::step::ha_agent::fence_test;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::moosefs::first_metadata::creates_first_metadata;
@@ -207,8 +208,9 @@ fn test_fence_handler(operation: &mut Operation, direction: SwitchoverDirection)
     let has_quorum = 2 * available > votes.total;
     if !has_quorum {
         let message = format!(
-            "only {available} of {} witnesses would vote for {}, which is not a quorum",
-            votes.total, active.name
+            "only {available} of {} would vote for {}, which is not a quorum",
+            format_count(votes.total, "witness"),
+            active.name
         );
         let port = cluster.ha.witness_port;
         return Err(Error::failed(message).hint(format!(

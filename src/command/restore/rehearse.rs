@@ -16,6 +16,7 @@ use crate::fact::restore::BuiltMetadata;
 use crate::health::restore::{RestoreAssessment, RestoreChoice};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Node, NodeRole};
+use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::step;
 use crate::step::lifecycle::restore::{MetadataBuildSpec, build_command};
@@ -327,16 +328,15 @@ fn print_rehearsal_result(
     let last =
         built.last_time.map_or_else(|| "not known".to_owned(), report::format::format_local_time);
     let mut text = format!(
-        "can be restored to version {} (file system {}), last change {last}\n  from {} and {} \
-         changes, {}\n  in {:.1} s: {:.1} s copying, {:.1} s building\n",
+        "can be restored to version {} (file system {}), last change {last}\n  from {} and {}, {}\n  in {:.1} s: {:.1} s copying, {:.1} s building\n",
         format::format_number(built.version),
         built.id,
         built.metadata,
-        format::format_number(built.changes),
+        format_count(format::format_number(built.changes), "change"),
         format::format_bytes(built.bytes),
         (rehearsal.copy_time + rehearsal.build_time).as_secs_f64(),
         rehearsal.copy_time.as_secs_f64(),
-        rehearsal.build_time.as_secs_f64(),
+        rehearsal.build_time.as_secs_f64()
     );
 
     if matches_live == Some(true) {

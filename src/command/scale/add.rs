@@ -14,6 +14,7 @@ use crate::health::ClusterReport;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook;
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
+use crate::plural::format_count;
 use crate::report;
 use crate::step::config::fstab::is_same_mount_point;
 use crate::step::moosefs::chunk_mounts;
@@ -101,7 +102,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
     }
 
     if count > 0 {
-        operation.confirm(request.change.yes, &report::format::format_count(count, "action"))?;
+        operation.confirm(request.change.yes, &format_count(count, "action"))?;
         operation.journal_start()?;
     }
 

@@ -13,6 +13,7 @@ use super::{ScaleRequest, print_scale_result};
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::inventory::model::{Cluster, NodeRole};
+use crate::plural::format_count;
 use crate::report;
 use crate::workflow::master;
 use crate::workflow::observe::{
@@ -120,8 +121,8 @@ pub fn unregister_chunkserver_at(
 fn find_unregister_obstacle(chunks: &ChunkMatrix) -> Option<(String, &'static str)> {
     if chunks.all.missing > 0 {
         let reason = format!(
-            "{} chunks are missing: their replicas may be on this chunkserver",
-            chunks.all.missing
+            "{} missing: the replicas may be on this chunkserver",
+            format_count(chunks.all.missing, "chunk is")
         );
         return Some((
             reason,

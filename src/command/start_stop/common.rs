@@ -11,6 +11,7 @@ use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::fact::journal::RunResult;
 use crate::health::preflight::{self, CheckResult};
 use crate::inventory::model::{Cluster, NodeRole};
+use crate::plural::format_count;
 use crate::report;
 use crate::step::ClusterState;
 use crate::workflow::change::ensure_preflight_passed;
@@ -172,7 +173,7 @@ fn service_command_verdict(
         let seconds = operation.elapsed_seconds();
         return Ok(vec![match done {
             0 => format!("{title}: nothing to do ({seconds} s)"),
-            n => format!("done: {title}: {n} actions in {seconds} s"),
+            n => format!("done: {title}: {} in {seconds} s", format_count(n, "action")),
         }]);
     }
 

@@ -24,6 +24,7 @@ use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook;
 use crate::playbook::plan;
+use crate::plural::format_count;
 use crate::report;
 use crate::step::ha_agent::MASTER_RESTART_TIMEOUT;
 use crate::step::{self, HostAction, RunOptions};
@@ -89,7 +90,11 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
 
     operation.confirm(
         args.change.yes,
-        &format!("restart {}: {} services, one at a time", selection.name, services.len()),
+        &format!(
+            "restart {}: {}, one at a time",
+            selection.name,
+            format_count(services.len(), "service")
+        ),
     )?;
     operation.journal_start()?;
 

@@ -15,6 +15,7 @@ use crate::health::post_start;
 use crate::health::preflight::CheckResult;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook;
+use crate::plural::format_count;
 use crate::step::moosefs::departure;
 use crate::step::{ClusterState, RunOptions};
 use crate::workflow::change::{self, parse_accepted_checks};
@@ -65,7 +66,7 @@ pub fn run_start(context: &CommandContext, args: &StartArgs) -> Result<()> {
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
-    let question = format!("start {}: {} actions", selection.name, job.plan.len());
+    let question = format!("start {}: {}", selection.name, format_count(job.plan.len(), "action"));
     let results =
         change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
     let checks = if all_succeeded(&results) {

@@ -17,6 +17,7 @@ use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::{ClusterPlan, HostPlan};
 use crate::playbook::{self, Playbook};
+use crate::plural::format_count;
 use crate::report;
 use crate::step::lifecycle::start_stop::StopOptions;
 use crate::step::{self, RunOptions};
@@ -130,7 +131,7 @@ pub fn stop_services(
         direction_if_master_stops(&cluster, &snapshot, &job.plan).filter(|direction| {
             !is_waiting_for_quorum(&cluster, &snapshot.state, &direction.from.name)
         });
-    let question = format!("stop {}: {} actions", selection.name, job.plan.len());
+    let question = format!("stop {}: {}", selection.name, format_count(job.plan.len(), "action"));
     let results =
         change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
     let mut checks = Vec::new();

@@ -17,6 +17,7 @@ use ratatui::crossterm::event::Event;
 use super::records;
 use crate::context::CommandContext;
 use crate::error::Result;
+use crate::plural::format_count;
 use crate::report::{self, watch};
 use crate::workflow::observe::unix_time_now;
 use crate::workflow::screen::{self, ClosablePrompt, REDRAW_INTERVAL};
@@ -36,7 +37,7 @@ pub fn run_status_watch(context: &CommandContext, interval_seconds: u16) -> Resu
     let mut model =
         watch::DashboardModel::new(Arc::clone(&cluster), interval_seconds, unix_time_now());
     let (sender, messages) = mpsc::channel();
-    report::print_message(&format!("asking {} nodes", cluster.nodes.len()));
+    report::print_message(&format!("asking {}", format_count(cluster.nodes.len(), "node")));
 
     let pollers = PollerPool::start(
         &cluster,

@@ -13,6 +13,7 @@ use crate::context::CommandContext;
 use crate::engine::fleet::Fleet;
 use crate::error::{Error, Result};
 use crate::health::usage::ClusterUsage;
+use crate::plural::format_count;
 use crate::report;
 use crate::report::top::TopScreen;
 use crate::report::watch::{self, DashboardEffect};
@@ -29,8 +30,8 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
     let (connector, prompt) = screen::connector_with_closable_prompt(context);
     let name = cluster.name.clone();
     report::print_message(&format!(
-        "sampling {} nodes for {} s",
-        cluster.nodes.len(),
+        "sampling {} for {} s",
+        format_count(cluster.nodes.len(), "node"),
         args.interval
     ));
 

@@ -19,6 +19,7 @@ use crate::files::path;
 use crate::files::trash::{DeletionTimeRange, SelectedTrashFile, TrashPattern};
 use crate::inventory::value::duration::LONG_TERM;
 use crate::inventory::value::{ValueError, ValueErrorKind, ValueResult};
+use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -207,7 +208,11 @@ fn confirm_and_purge(
         .collect();
     Err(Error::new(
         ErrorKind::Incomplete,
-        format!("{} files are still in the trash:\n{}", failed.len(), examples.join("\n")),
+        format!(
+            "{} still in the trash:\n{}",
+            format_count(failed.len(), "file is"),
+            examples.join("\n")
+        ),
     )
     .hint("run the same command again"))
 }

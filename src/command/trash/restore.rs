@@ -24,6 +24,7 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::files::trash::{self, SelectedTrashFile};
 use crate::inventory::model::Tenant;
+use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -280,8 +281,9 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
         for batch in restores.chunks_mut(RESTORE_BATCH_SIZE) {
             if interrupt.is_requested() {
                 let message = format!(
-                    "stopped by the operator; {} of {total} files were restored",
-                    format::format_number(done)
+                    "stopped by the operator; {} of {} restored",
+                    format::format_number(done),
+                    format_count(total, "file was")
                 );
                 return Err(Error::new(ErrorKind::Interrupted, message)
                     .hint("run the same command again: the rest is still in the trash"));
@@ -294,7 +296,7 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
                 monitor,
                 "restoring",
                 done as f64 / total as f64,
-                format!("{} files", format::format_number(done)),
+                format_count(format::format_number(done), "file"),
             );
         }
         Ok(())
@@ -439,8 +441,9 @@ fn report_restored_files(
         }));
     } else {
         report::print_message(&format!(
-            "{} restored, {folders} directories created",
-            files::format_file_total(back.len(), bytes)
+            "{} restored, {} created",
+            files::format_file_total(back.len(), bytes),
+            format_count(folders, "directory")
         ));
 
         let beside: Vec<&FileRestore> = restores.iter().filter(|m| m.is_renamed).collect();
@@ -457,8 +460,8 @@ fn report_restored_files(
 
         if older > 0 {
             report::print_message(&format!(
-                "{older} older files with the same paths are still in the trash: `mfsctl trash \
-                 list` shows their ids"
+                "{} still in the trash under the same path: `mfsctl trash list` shows the ids",
+                format_count(older, "older file is")
             ));
         }
     }
@@ -478,8 +481,8 @@ fn report_restored_files(
         .collect();
 
     let message = format!(
-        "{} files were not restored:\n{}",
-        format::format_number(failed.len() as u64),
+        "{} not restored:\n{}",
+        format_count(format::format_number(failed.len() as u64), "file was"),
         some.join("\n")
     );
     let mut error = Error::new(ErrorKind::Incomplete, message);
@@ -495,8 +498,9 @@ fn report_restored_files(
     if gone > 0 {
         let gone = format::format_number(gone as u64);
         error = error.hint(format!(
-            "{gone} files are not in the trash any more; they may be in a snapshot: `mfsctl \
-             snapshot list`"
+            "{} not in the trash any more, but may be in a snapshot: `mfsctl \
+             snapshot list`",
+            format_count(gone, "file is")
         ));
     }
     Err(error)

@@ -15,6 +15,7 @@ use crate::error::Result;
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::health::upgrade::describe_unsafe_chunks;
 use crate::inventory::model::{Node, NodeRole};
+use crate::plural::format_count;
 use crate::workflow::daemons;
 use crate::workflow::maintenance;
 use crate::workflow::master;
@@ -299,7 +300,11 @@ fn wait_for_chunkserver_return(
         {
             return Ok(());
         }
-        Err(format!("{} of its {expected_chunks} chunks are registered", server.chunks))
+        Err(format!(
+            "{} of its {} registered",
+            server.chunks,
+            format_count(expected_chunks, "chunk is")
+        ))
     })
 }
 

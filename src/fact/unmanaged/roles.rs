@@ -14,6 +14,7 @@ use crate::inventory::layout::high_availability::{HA_CONF, KEEPALIVED_CONF};
 use crate::inventory::layout::{moosefs as moosefs_layout, relative_path};
 use crate::inventory::model::NodeRole;
 use crate::inventory::rule;
+use crate::plural::format_count;
 
 /// The two masters of an unmanaged cluster and the DRBD resource that they share.
 pub struct UnmanagedMasterPair<'a> {
@@ -95,10 +96,10 @@ fn find_drbd_resource(active: &UnmanagedMachine) -> Result<DrbdResourceConfig, S
     if resource.hosts.len() > 2 {
         let names: Vec<&str> = resource.hosts.iter().map(|h| h.name.as_str()).collect();
         return Err(format!(
-            "the DRBD resource {} has {} machines ({}), but mfsctl supports two masters: remove \
+            "the DRBD resource {} has {} ({}), but mfsctl supports two masters: remove \
              the others from the resource",
             resource.name,
-            names.len(),
+            format_count(names.len(), "machine"),
             names.join(", ")
         ));
     }

@@ -9,6 +9,7 @@ use super::DoctorContext;
 use crate::fact::checkup::{self, CheckupFacts};
 use crate::inventory::layout::high_availability::{MASTER_DROP_IN, MASTER_UNIT};
 use crate::inventory::model::{Node, NodeRole, VersionLine};
+use crate::plural::{format_all, format_count};
 use crate::step::facts_of;
 use crate::step::os::firewall::find_exposed_metadata_ports;
 
@@ -34,8 +35,8 @@ pub fn check_node(
 
     if let Some(first) = checkup.torn_changelogs.first() {
         let message = format!(
-            "{} finished changelogs end with an incomplete line, the first is {first}",
-            checkup.torn_changelogs.len()
+            "{} with an incomplete line, the first is {first}",
+            format_count(checkup.torn_changelogs.len(), "finished changelog ends")
         );
         findings.add(
             &pair::CHANGELOG_TORN,
@@ -376,7 +377,7 @@ pub fn check_inventory_drift(context: &DoctorContext, findings: &mut Findings) {
     {
         findings.add_ok(
             CLUSTER,
-            format!("all {} nodes match the inventory", context.drift.len()),
+            format!("{} the inventory", format_all(context.drift.len(), "node matches")),
             "nothing left to do",
         );
     }

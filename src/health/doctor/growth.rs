@@ -6,6 +6,7 @@ use super::super::{CLUSTER, Findings};
 use super::DoctorContext;
 use crate::health::rules::resources::MAX_MASTER_MEMORY_PERCENT;
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// How far ahead a shortage is reported. This leaves time to buy memory and to plan the work.
 const WARNING_HORIZON_DAYS: u64 = 90;
@@ -28,9 +29,10 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
         if let Some(days) = days.filter(|days| *days < WARNING_HORIZON_DAYS) {
             let monthly_growth_mib = (growth * 30) >> 20;
             let message = format!(
-                "its {} MiB of memory are enough for {days} more days: mfsmaster needs \
+                "its {} MiB of memory are enough for {}: mfsmaster needs \
                  {monthly_growth_mib} MiB more each month",
-                memory >> 20
+                memory >> 20,
+                format_count(days, "more day")
             );
             findings.add(&node::MEMORY_LOW, &view.name, message, expected);
         }
@@ -44,7 +46,8 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
         let days = (space.free_mib * used).checked_div(stored * growth);
         if let Some(days) = days.filter(|days| *days < WARNING_HORIZON_DAYS) {
             let message = format!(
-                "the metadata volume has free space for {days} more days: {}",
+                "the metadata volume has free space for {}: {}",
+                format_count(days, "more day"),
                 space.describe()
             );
             findings.add(&ha_agent::VOLUME_LOW, &view.name, message, expected);

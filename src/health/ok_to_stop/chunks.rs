@@ -10,6 +10,7 @@ use crate::health::preflight::CheckName;
 use crate::health::repair::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::model::NodeRole;
+use crate::plural::{format_all, format_count};
 
 /// How long the master does not replace the copies of a chunkserver that was stopped cleanly
 /// (3.0.117 and 4.59.2).
@@ -158,7 +159,7 @@ fn check_other_chunkservers_connected(
     CheckResult::fail_if_any(
         "not connected",
         &disconnected,
-        format!("all {count} others"),
+        format_all(count, "other"),
         "every other chunkserver connected",
         fix,
     )
@@ -172,16 +173,18 @@ fn check_no_chunk_unreadable(master_report: &MasterReport, risk: ChunksAtRisk) -
         if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) }
     };
     let measured = match (risk.missing.max, risk.single_copy.max) {
-        (0, _) if single > 0 => format!("none; the {single} chunks with goal 1 are elsewhere"),
+        (0, _) if single > 0 => {
+            format!("none; {} elsewhere with goal 1", format_count(single, "chunk is"))
+        }
         (0, _) => "none: every chunk has a replica elsewhere".to_owned(),
         (_, 0) => format!(
-            "{} chunks may have all their replicas on the chunkservers to be stopped",
-            format_bounds(risk.missing)
+            "{} may have every replica on the chunkservers to be stopped",
+            format_count(format_bounds(risk.missing), "chunk")
         ),
         _ => format!(
-            "{} chunks, {} of them with goal 1 (the master does not report on which server these \
+            "{}, {} of them with goal 1 (the master does not report on which server these \
              are)",
-            format_bounds(risk.missing),
+            format_count(format_bounds(risk.missing), "chunk"),
             format_bounds(risk.single_copy)
         ),
     };
@@ -233,7 +236,9 @@ fn check_no_disk_being_emptied(
         .chunkservers
         .iter()
         .filter(|s| master_report.is_draining(s))
-        .map(|s| format!("{} ({} chunks)", report.name_of(s.address), s.removal_chunks))
+        .map(|s| {
+            format!("{} ({})", report.name_of(s.address), format_count(s.removal_chunks, "chunk"))
+        })
         .collect();
     let fix = "wait until its marked disks are empty (`mfsctl status`), or cancel the removal \
                (`mfsctl disk add`, `mfsctl node add`)";

@@ -3,6 +3,7 @@
 use super::{CheckResult, StopImpact, StopRequest};
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// Returns the inconclusive result for a master that does not answer.
 fn silent_master_result(expected: &str) -> CheckResult {
@@ -73,7 +74,7 @@ pub(super) fn check_client_stop(
         .sum();
 
     let mounts = impact.mounts.len();
-    let measured = format!("{mounts} mounts, {} files open", impact.open_files);
+    let measured = format!("{}, files open: {}", format_count(mounts, "mount"), impact.open_files);
     let fix = "stop the processes that use the mounts first (`mfsctl stop NODE` lists them), or \
                accept that their open files fail";
     Some(CheckResult::new(impact.open_files == 0, measured, expected, fix))

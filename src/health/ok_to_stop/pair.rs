@@ -9,6 +9,7 @@ use crate::health::preflight::CheckName;
 use crate::health::rules::witnesses::is_vote_service_stopped;
 use crate::health::{ClusterReport, HaAgentView, NodeView};
 use crate::inventory::model::{Cluster, NodeRole};
+use crate::plural::format_count;
 
 /// The witness votes that remain after a stop, compared with the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
@@ -171,7 +172,7 @@ fn check_quorum_remains(
     }
 
     let measured = match (remaining >= needed, peer_stays) {
-        (true, _) => format!("{remaining} of {total} reachable witnesses are left"),
+        (true, _) => format!("{remaining} of {} left", format_count(total, "reachable witness is")),
         (false, true) => format!(
             "{remaining} of {total} are left: a master that loses its peer then would stop serving"
         ),

@@ -11,6 +11,7 @@ use crate::health::repair::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::plural::{format_all, format_count};
 use crate::step::config::fstab::is_same_mount_point;
 use crate::step::moosefs::departure;
 use crate::step::storage::disk::format_size;
@@ -271,7 +272,7 @@ fn check_other_chunkservers_connected(context: &RemovalContext, _: &MasterReport
         .filter(is_other)
         .map(|n| n.name.as_str())
         .collect();
-    let ok_message = format!("all {count} others connected");
+    let ok_message = format!("{} connected", format_all(count, "other"));
     CheckResult::fail_if_any(
         "not connected",
         &disconnected,
@@ -370,7 +371,7 @@ fn check_enough_chunkservers(
     );
     CheckResult::new(
         others >= needed,
-        format!("{others} others accept chunks"),
+        format_count(others, "other accepts") + " chunks",
         format!("{needed}, {reason}"),
         fix,
     )
@@ -441,7 +442,7 @@ fn check_enough_witnesses_remain(context: &RemovalContext) -> CheckResult {
     let count = stays.filter(|name| !context.is_also_removed(name)).count();
     CheckResult::new(
         count >= MIN_WITNESSES,
-        format!("{count} witnesses remain"),
+        format_count(count, "witness remains"),
         format!("{MIN_WITNESSES} or more, so that one may be offline"),
         "first add another node to ha.witnesses and run `mfsctl provision`; or --accept witnesses: \
          automatic failover is then less safe",
@@ -457,7 +458,7 @@ fn check_another_metalogger_runs(context: &RemovalContext, _: &MasterReport) -> 
     let count = others.filter(|n| n.metalogger_running == Some(true)).count();
     let fix = "start another metalogger first; or --accept metaloggers-left: then there is no \
                second copy of the metadata";
-    CheckResult::new(count >= 1, format!("{count} others run"), "1 or more", fix)
+    CheckResult::new(count >= 1, format_count(count, "other runs"), "1 or more", fix)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::{CheckContext, CheckResult};
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResourceRole};
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::NodeRole;
+use crate::plural::format_all;
 use crate::step::rollback;
 
 /// Checks that the restore target's DRBD disk is UpToDate and was not rolled back, and that its
@@ -122,7 +123,7 @@ pub(super) fn check_reachable_chunkservers_connected(
         "not connected",
         &disconnected,
         format!("{count} connected"),
-        format!("the {count} reachable chunkservers"),
+        format_all(count, "reachable chunkserver"),
         fix,
     )
 }

@@ -8,6 +8,7 @@ use super::super::{CLUSTER, ClusterReport, Findings};
 use super::chunkservers::end_maintenance_commands;
 use super::shared::definition_of;
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// Reports chunks that are missing, endangered, below their goal or kept in one copy only, and
 /// counters that have not settled.
@@ -41,7 +42,8 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
     }
 
     if totals.undergoal > 0 {
-        let message = format!("{} chunks have fewer replicas than their goal", totals.undergoal);
+        let message =
+            format!("{} fewer replicas than the goal", format_count(totals.undergoal, "chunk has"));
         findings.add_with_fix(
             &moosefs::CHUNKS_UNDERGOAL,
             CLUSTER,
@@ -53,8 +55,8 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
 
     if totals.single_copy > 0 {
         let message = format!(
-            "{} chunks have goal 1: they cannot be read while their chunkserver is offline",
-            totals.single_copy
+            "{} goal 1, and cannot be read while the only replica is offline",
+            format_count(totals.single_copy, "chunk has")
         );
         findings.add(
             &moosefs::CHUNKS_SINGLE,
@@ -67,7 +69,7 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
     if totals.below_goal() == 0 {
         findings.add_ok(
             CLUSTER,
-            format!("{} chunks, all fully replicated", totals.live_chunks()),
+            format!("{}, fully replicated", format_count(totals.live_chunks(), "chunk")),
             "0 missing, endangered or under goal",
         );
     }
@@ -155,8 +157,9 @@ fn explain_replication_progress(report: &ClusterReport, master_report: &MasterRe
         format!("no replicas are {what} is in maintenance: {commands}")
     } else if accepting < 2 {
         format!(
-            "no replicas can be created: {accepting} connected chunkservers have free space, two \
-             are needed; bring one back or add one"
+            "no replicas can be created: {} free space, two \
+             are needed; bring one back or add one",
+            format_count(accepting, "connected chunkserver has")
         )
     } else if !disconnected.is_empty() {
         format!(
@@ -164,9 +167,10 @@ fn explain_replication_progress(report: &ClusterReport, master_report: &MasterRe
         )
     } else if highest_unmet_goal > servers {
         format!(
-            "some files need {highest_unmet_goal} replicas, each on a different chunkserver, but \
+            "some files need {}, each on a different chunkserver, but \
              the cluster has {servers}: add a chunkserver, or lower the goal (`mfsctl goal set \
-             {servers} PATH --recursive`)"
+             {servers} PATH --recursive`)",
+            format_count(highest_unmet_goal, "replica")
         )
     } else {
         let done = describe_last_chunk_loop(master_report);

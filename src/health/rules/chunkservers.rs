@@ -9,6 +9,7 @@ use super::super::{ClusterReport, Findings, NodeView};
 use super::identity;
 use super::shared::definition_of;
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// Reports chunkservers of the inventory that are not connected, and chunkservers that the master
 /// knows but the inventory does not.
@@ -257,12 +258,16 @@ pub fn check_chunkserver_load(report: &ClusterReport, findings: &mut Findings) {
         let name = report.name_of(server.address);
         let expected = "normal load";
         match server.load {
-            ChunkserverLoad::Normal => {
-                findings.add_ok(&name, format!("queue of {} operations", server.queue), expected)
-            }
+            ChunkserverLoad::Normal => findings.add_ok(
+                &name,
+                format!("queue of {}", format_count(server.queue, "operation")),
+                expected,
+            ),
             ChunkserverLoad::Overloaded => {
-                let message =
-                    format!("its chunkserver is overloaded, queue of {} operations", server.queue);
+                let message = format!(
+                    "its chunkserver is overloaded, queue of {}",
+                    format_count(server.queue, "operation")
+                );
                 findings.add(&moosefs::CHUNKSERVER_OVERLOADED, &name, message, expected);
             }
             ChunkserverLoad::Grace(remaining_secs) => {

@@ -5,6 +5,7 @@ use ::moosefs::protocol::{ChunkserverInfo, StorageClass};
 use super::super::catalogue::moosefs;
 use super::super::{CLUSTER, ClusterReport, Findings, Severity, copy_loss};
 use crate::inventory::daemon;
+use crate::plural::format_count;
 
 /// The labels assumed for a disconnected chunkserver that is not in the inventory. The master only
 /// reports the labels of connected ones.
@@ -51,7 +52,10 @@ pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
 
     findings.add_ok_if_none(
         CLUSTER,
-        format!("{} storage classes in use have their chunkservers", used().count()),
+        format!(
+            "{} in use, with enough chunkservers",
+            format_count(used().count(), "storage class")
+        ),
         expected,
     );
 }

@@ -11,6 +11,7 @@ use super::identity;
 use super::shared::definition_of;
 use crate::fact::capability::INVALID_DISKS;
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// The number of reads per hour that makes their average time meaningful. On a disk that was spun
 /// down, a few reads take seconds.
@@ -37,7 +38,11 @@ pub fn check_chunkserver_disks(report: &ClusterReport, findings: &mut Findings) 
             check_disk_state(report, node, disks, disk, slow, findings);
         }
         check_unused_disks(node, disks, findings);
-        findings.add_ok_if_none(&node.name, format!("{} disks ok", disks.len()), ALL_DISKS_OK);
+        findings.add_ok_if_none(
+            &node.name,
+            format!("{} ok", format_count(disks.len(), "disk")),
+            ALL_DISKS_OK,
+        );
     }
 }
 

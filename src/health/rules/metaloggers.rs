@@ -5,6 +5,7 @@ use super::super::catalogue::moosefs;
 use super::super::{ClusterReport, Findings};
 use crate::inventory::layout::moosefs::{RESTORE_IN_PROGRESS_FILE, port_for_metaloggers};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// Reports metaloggers that are not connected to the master, or on which a restore of the metadata
 /// is unfinished.
@@ -111,8 +112,9 @@ pub fn check_metalogger_copies(report: &ClusterReport, findings: &mut Findings) 
         match (behind, copy.change_age, copy.saved_version) {
             (Some(behind), Some(age), _) if is_lagging(behind, age) => {
                 let message = format!(
-                    "its copy of the metadata is {behind} changes behind the master, and has \
-                     received nothing for {age} s"
+                    "its copy of the metadata is {} behind the master, and has \
+                     received nothing for {age} s",
+                    format_count(behind, "change")
                 );
                 findings.add(&moosefs::METALOGGER_BEHIND, &node.name, message, expected);
             }
@@ -124,14 +126,15 @@ pub fn check_metalogger_copies(report: &ClusterReport, findings: &mut Findings) 
             _ if has_gap => {
                 let hours = full_copy_age / 3600;
                 let message = format!(
-                    "its full copy of the metadata is {hours} hours old, and the changes after it \
-                     are deleted: no later state can be restored from it"
+                    "its full copy of the metadata is {} old, and the changes after it \
+                     are deleted: no later state can be restored from it",
+                    format_count(hours, "hour")
                 );
                 findings.add(&moosefs::METALOGGER_BEHIND, &node.name, message, expected);
             }
             (Some(behind), _, Some(_)) => findings.add_ok(
                 &node.name,
-                format!("its copy of the metadata is {behind} changes behind"),
+                format!("its copy of the metadata is {} behind", format_count(behind, "change")),
                 expected,
             ),
             (None, _, Some(_)) => {}

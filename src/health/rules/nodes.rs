@@ -4,6 +4,7 @@
 use super::super::catalogue::node;
 use super::super::{CLUSTER, ClusterReport, Findings};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_all;
 
 /// The largest tolerated difference between clocks. Changelogs record whole seconds
 /// (`ID: epoch|OP(…)`, captured from MooseFS 3.0.117), so two seconds, one for each node, is the
@@ -39,7 +40,7 @@ pub fn check_nodes_reachable(report: &ClusterReport, findings: &mut Findings) {
     if findings.items.is_empty() {
         findings.add_ok(
             CLUSTER,
-            format!("all {} nodes answer", report.nodes.len()),
+            format_all(report.nodes.len(), "node answers"),
             "an answer over ssh",
         );
     }

@@ -4,6 +4,7 @@ use super::super::catalogue::ha_agent;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
 use super::failover::reachable_masters;
 use crate::inventory::layout::high_availability::WITNESS_SOCKET;
+use crate::plural::format_count;
 
 /// Returns whether a witness's vote service is installed but not running.
 pub fn is_vote_service_stopped(witness: &NodeView) -> bool {
@@ -47,7 +48,10 @@ fn check_active_master_reaches_quorum(report: &ClusterReport, findings: &mut Fin
         }
 
         if node.facts.ha_agent.majority_in_doubt {
-            let message = format!("{answering} of {total} witnesses answered this master in time");
+            let message = format!(
+                "{answering} of {} answered this master in time",
+                format_count(total, "witness")
+            );
             let fix = "check again in two minutes, after the master has queried the witnesses \
                        again";
             findings.add_with_fix(
@@ -59,8 +63,9 @@ fn check_active_master_reaches_quorum(report: &ClusterReport, findings: &mut Fin
             );
         } else {
             let message = format!(
-                "{answering} of {total} witnesses answer, no quorum: if this master loses its peer \
-                 now, it stops serving and waits for a quorum"
+                "{answering} of {}, no quorum: if this master loses its peer \
+                 now, it stops serving and waits for a quorum",
+                format_count(total, "witness answers")
             );
             findings.add(
                 &ha_agent::WITNESS_MAJORITY_LOST,
@@ -84,7 +89,11 @@ fn check_witness_count(report: &ClusterReport, findings: &mut Findings) {
         1 => ("there is 1 witness", "the witness"),
         2 => ("there are 2 witnesses", "a witness"),
         count => {
-            return findings.add_ok(CLUSTER, format!("there are {count} witnesses"), "3 or more");
+            return findings.add_ok(
+                CLUSTER,
+                format!("there are {}", format_count(count, "witness")),
+                "3 or more",
+            );
         }
     };
 

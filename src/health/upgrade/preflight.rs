@@ -14,6 +14,7 @@ use crate::fact::system::OsRelease;
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::health::repair::incomplete_chunks_fix;
 use crate::inventory::model::{Node, NodeRole};
+use crate::plural::format_count;
 use crate::step;
 
 /// The free space that is needed where packages are unpacked.
@@ -437,12 +438,15 @@ fn check_chunks_safe(context: &UpgradeContext) -> CheckResult {
 fn check_no_goal_one_chunks(context: &UpgradeContext) -> CheckResult {
     let count = context.master_report().map_or(0, |t| t.chunks.all.single_copy);
     let faults = if count > 0 && !context.accept_single_copy {
-        vec![format!("{count} chunks")]
+        vec![format_count(count, "chunk")]
     } else {
         Vec::new()
     };
-    let ok_message =
-        if count > 0 { format!("{count} chunks, accepted") } else { "none".to_owned() };
+    let ok_message = if count > 0 {
+        format!("{}, accepted", format_count(count, "chunk"))
+    } else {
+        "none".to_owned()
+    };
     let fix = "files with goal 1 cannot be read or written while their chunkserver restarts: raise \
                their goal (`mfsctl goal set 2 PATH --recursive`), or accept it with \
                --accept-goal-1; files in the trash, and deleted files that are still open, count \
@@ -459,8 +463,8 @@ fn check_no_disk_being_emptied(context: &UpgradeContext) -> CheckResult {
     };
     let describe = |s: &ChunkserverInfo| {
         format!(
-            "{} chunks on disks marked for removal, not all of them copied yet",
-            s.removal_chunks
+            "{} on disks marked for removal, not all of them copied yet",
+            format_count(s.removal_chunks, "chunk")
         )
     };
 

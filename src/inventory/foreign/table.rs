@@ -10,6 +10,7 @@ use super::problem::{ImportError, MAX_MACHINES};
 use super::roles::roles_in_cell;
 use crate::inventory::rule;
 use crate::inventory::suggest::format_word_list;
+use crate::plural::format_count;
 
 /// The headings of each column, in lower case and without punctuation. An earlier heading is
 /// preferred.
@@ -217,8 +218,11 @@ fn read_rows(
 
         // With a cell too many or too few, a password could end up in another column.
         if cells.len() > header.len() || (cells.len() < header.len() && !shows_empty_cells) {
-            let message =
-                format!("this row has {} cells, and the header has {}", cells.len(), header.len());
+            let message = format!(
+                "this row has {}, and the header has {}",
+                format_count(cells.len(), "cell"),
+                header.len()
+            );
             return Err(ImportError::new(
                 line,
                 message,

@@ -5,7 +5,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::describe_action;
 use crate::playbook::plan::{ClusterPlan, HostPlan};
-use crate::report::format::format_count;
+use crate::plural::format_count;
 use crate::step::{ActionImpact, StepOutcome};
 
 /// A stage with more hosts than this shows their number instead of their names.

@@ -4,6 +4,7 @@
 use super::{pair, records, storage};
 use crate::health::{ClusterReport, NodeView, drbd};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 use crate::report::format::{sanitize_line, wrap_paragraph};
 
 /// Renders one labelled line for each part of the cluster.
@@ -106,5 +107,7 @@ fn count_mounts(report: &ClusterReport) -> Option<String> {
     let working = mounts()
         .filter(|mount| mount.mounted == Some(true) && mount.responds != Some(false))
         .count();
-    mounts().next().map(|_| format!("{working} of {} mounts are up", mounts().count()))
+    mounts()
+        .next()
+        .map(|_| format!("{working} of {} up", format_count(mounts().count(), "mount is")))
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::model::DashboardModel;
 use crate::health::{CLUSTER, Finding};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 use crate::report::format::{
     format_bytes, format_duration, format_number, format_percent, sanitize_line, wrap_paragraph,
 };
@@ -140,10 +141,10 @@ fn add_node_details(model: &DashboardModel, name: &str, page: &mut DetailPage) {
         for disk in disks {
             let bar = storage::render_usage_bar(disk.used, disk.total, 20);
             let content = format!(
-                "{bar} {} of {} · {} chunks · {}",
+                "{bar} {} of {} · {} · {}",
                 format_percent(disk.used, disk.total),
                 format_bytes(disk.total),
-                disk.chunks,
+                format_count(disk.chunks, "chunk"),
                 disk.state_label()
             );
             page.add_paragraph(

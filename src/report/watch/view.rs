@@ -12,6 +12,7 @@ use super::model::{DashboardModel, DashboardPane, OpenDetail};
 use super::{detail, panes};
 use crate::health::{self, NodeView, drbd};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 use crate::report::format::{
     format_bytes, format_duration, format_number, format_percent, sanitize_line, wrap_paragraph,
 };
@@ -107,7 +108,7 @@ impl DashboardView<'_> {
             };
             (health_headline(&model.findings), tone)
         } else {
-            (format!("querying {} nodes", model.cluster.nodes.len()), CellTone::Dim)
+            (format!("querying {}", format_count(model.cluster.nodes.len(), "node")), CellTone::Dim)
         };
 
         // `as` saturates
@@ -123,8 +124,8 @@ impl DashboardView<'_> {
                 .filter(|n| model.unresponsive_reason(&n.name).is_none())
                 .count();
             format!(
-                "{answering}/{} nodes · every {} s · {clock}",
-                model.cluster.nodes.len(),
+                "{answering}/{} · every {} s · {clock}",
+                format_count(model.cluster.nodes.len(), "node"),
                 model.interval
             )
         };

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::inventory::layout::alerts as alert_layout;
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::secret::Secret;
+use crate::plural::format_count;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::ha_agent::installation::node_program;
@@ -109,9 +110,9 @@ fn describe_receivers(view: &StepView) -> String {
     let mut channels = Vec::new();
     if !notify.to.is_empty() {
         channels.push(format!(
-            "{} receivers through {} mail accounts",
-            notify.to.len(),
-            notify.smtp.len()
+            "{} through {}",
+            format_count(notify.to.len(), "receiver"),
+            format_count(notify.smtp.len(), "mail account")
         ));
     }
     if notify.webhook.is_some() {

@@ -15,6 +15,7 @@ use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Node, NodeRole};
+use crate::plural::format_all;
 use crate::step::ha_agent::{self, installation};
 use crate::step::moosefs::daemon::{self, script_command};
 use crate::step::moosefs::unmount::unmount_action;
@@ -290,7 +291,10 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     // An unreachable chunkserver was excluded by the operator, or has already stopped the run.
     let servers = chunkserver::expected_chunkservers(view);
     if chunkserver::are_all_connected(view, peers, &servers) {
-        return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
+        return StepOutcome::Unchanged(format!(
+            "{} connected",
+            format_all(servers.len(), "chunkserver is")
+        ));
     }
 
     let vip = view.cluster.vip.address.to_string();
@@ -298,7 +302,7 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     let seconds = CHUNKSERVER_JOIN_TIMEOUT.as_secs().to_string();
     StepOutcome::Actions(vec![
         HostAction::run(
-            format!("wait until all {} chunkservers are connected", servers.len()),
+            format!("wait until {} connected", format_all(servers.len(), "chunkserver is")),
             chunkserver::wait_for_chunkservers_command(
                 view,
                 &vip,

@@ -15,6 +15,7 @@ use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{ChunkDisk, MooseFsSource, Node, NodeRole};
 use crate::inventory::secret::Secret;
+use crate::plural::format_all;
 use crate::step::action::UnitOperation;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::fstab::is_same_mount_point;
@@ -416,7 +417,10 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     let mut servers = expected_chunkservers(view);
     servers.retain(|server| !view.refused_nodes.contains(&server.name));
     if are_all_connected(view, peers, &servers) {
-        return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
+        return StepOutcome::Unchanged(format!(
+            "{} connected",
+            format_all(servers.len(), "chunkserver is")
+        ));
     }
 
     let settings = &view.cluster.moosefs.master;
@@ -425,7 +429,7 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
         .map(String::as_str)
         .filter(|h| *h != "*")
         .unwrap_or("127.0.0.1");
-    let title = format!("wait until the master sees all {} chunkservers", servers.len());
+    let title = format!("wait until the master sees {}", format_all(servers.len(), "chunkserver"));
     StepOutcome::Actions(vec![
         HostAction::run(title, wait_for_chunkservers_command(view, host, JOIN_TIMEOUT, &servers))
             .with_timeout(JOIN_TIMEOUT * 2),

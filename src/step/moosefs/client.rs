@@ -20,6 +20,7 @@ pub use state::{is_mount_served, mounts_lost_in_upgrade, was_mounted_with_direct
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{ClientMount, MountForm};
 use crate::inventory::mount_option;
+use crate::plural::format_count;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::fstab::{self, FstabBlock, FstabEntry};
 use crate::step::config::managed_block;
@@ -73,7 +74,7 @@ fn plan_client_mounts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let view = &StepView { node: &node, ..*view };
     let mut actions = if is_new_client(view) { Vec::new() } else { mount_config_actions(view)? };
     let present_mounts: Vec<&ClientMount> = view.node.mounts.iter().filter(|m| m.present).collect();
-    let plural = if present_mounts.len() == 1 { "mount is" } else { "mounts are" };
+    let mounts_are = format_count(present_mounts.len(), "mount is");
     let new_markers: Vec<String> = actions
         .iter()
         .filter_map(HostAction::file)
@@ -87,7 +88,7 @@ fn plan_client_mounts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     actions.extend(clear_upgrade_markers_action(view));
     Ok(StepOutcome::from_actions(
         actions,
-        format!("{} {plural} in /etc/fstab, mounted, and answering", present_mounts.len()),
+        format!("{mounts_are} in /etc/fstab, mounted, and answering"),
     ))
 }
 

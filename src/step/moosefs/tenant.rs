@@ -14,6 +14,7 @@ use crate::inventory::export;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, ExportRule, NodeRole, Tenant};
 use crate::inventory::rule;
+use crate::plural::format_all;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{
@@ -51,8 +52,8 @@ fn plan_tenant_directories(view: &StepView) -> StepOutcome {
     let missing = tenants_needing_update(view.cluster, view.facts, view.state);
     if missing.is_empty() {
         return StepOutcome::Unchanged(format!(
-            "the directories of all {} tenants exist",
-            all.len()
+            "the directories of {} exist",
+            format_all(all.len(), "tenant")
         ));
     }
     create_directory_actions(view, &missing).map_or_else(StepOutcome::Refused, StepOutcome::Actions)

@@ -5,6 +5,7 @@
 use crate::fact::block::{BlockDevice, DEVICE_CHECKS, DeviceScan, READ_ENDS_FUNCTION};
 use crate::fact::system::PackageFamily;
 use crate::inventory::layout::storage::uses_lvm;
+use crate::plural::format_count;
 use crate::step::{ActionImpact, HostAction, StepRefusal, StepView};
 
 /// Shell check that succeeds only if nothing is recognised on the device `$1`, and otherwise prints
@@ -260,10 +261,8 @@ pub fn describe_contents(view: &StepView, probe: &DeviceScan) -> Vec<String> {
     let mut descriptions = Vec::new();
     if let Some(table) = probe.partition_table() {
         let count = probe.partitions.len() + mapped_partitions(view, probe).len();
-        descriptions.push(format!(
-            "a {table} partition table with {count} partition{}",
-            if count == 1 { "" } else { "s" }
-        ));
+        descriptions
+            .push(format!("a {table} partition table with {}", format_count(count, "partition")));
     }
 
     if let Some(fs) = probe.signature_type() {

@@ -12,6 +12,7 @@ use crate::fact::journal::{SwitchoverPhase, SwitchoverTimings};
 use crate::health::ClusterReport;
 use crate::health::warm_standby::{BASE_PAUSE_MS, WarmStandbyView};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
+use crate::plural::format_count;
 use crate::report::format;
 
 /// Maximum time to fetch a master's timeline.
@@ -104,10 +105,10 @@ pub fn describe_expected_pause(
     let gaps = comparable_gaps(history, inodes, is_warm, loading);
     let mut text = match gaps.as_slice() {
         [] if loading >= BASE_PAUSE_MS => format!(
-            "clients will stall for about {:.0} s: the next master has to load {} files (no \
+            "clients will stall for about {:.0} s: the next master has to load {} (no \
              earlier switchover was measured from this control node)",
             (BASE_PAUSE_MS + loading) as f64 / 1000.0,
-            format::format_number(inodes.unwrap_or_default().into())
+            format_count(format::format_number(inodes.unwrap_or_default().into()), "file")
         ),
         [] => "clients will stall for some seconds (no earlier switchover was measured from this \
                control node)"
@@ -134,9 +135,8 @@ fn describe_earlier_gaps(gaps: &[u64]) -> String {
     let last = gaps.last().map_or(0.0, seconds);
     let median = gaps.get(gaps.len() / 2).map_or(0.0, seconds);
     format!(
-        "clients will stall for about {median:.0} s ({first:.0} to {last:.0} s in {} earlier \
-         switchovers)",
-        gaps.len()
+        "clients will stall for about {median:.0} s ({first:.0} to {last:.0} s in {})",
+        format_count(gaps.len(), "earlier switchover")
     )
 }
 

@@ -13,6 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::health::MasterQueryResult;
 use crate::health::preflight::removal::DrainProgress;
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 use crate::report::format;
 use crate::step;
 use crate::step::moosefs::departure::{self, DepartureStage};
@@ -150,7 +151,10 @@ impl NodeRemoval<'_> {
                 let minutes = last_progress_at.elapsed().as_secs() / 60;
                 let message = match drain {
                     DrainProgress::Remaining(remaining) => {
-                        format!("{remaining} chunks are left, and none was moved for {minutes} min")
+                        format!(
+                            "{} left, and none was moved for {minutes} min",
+                            format_count(remaining, "chunk is")
+                        )
                     }
                     _ => format!("no chunk movement was observed for {minutes} min: {note}"),
                 };
@@ -220,8 +224,9 @@ fn describe_wait(lock_holder: Option<&str>) -> String {
     };
     let minutes = LOCK_RETRY_INTERVAL.as_secs() / 60;
     format!(
-        "its data has been moved; the remaining steps are retried every {minutes} minutes: \
-         {lock_holder}"
+        "its data has been moved; the remaining steps are retried every {}: \
+         {lock_holder}",
+        format_count(minutes, "minute")
     )
 }
 
@@ -250,10 +255,14 @@ fn drain_stall_timeout(master_report: Option<&MasterReport>) -> Duration {
 fn format_drain_progress(remaining: u64, total: u64, elapsed: Duration) -> String {
     let moved = total - remaining;
     if moved == 0 {
-        return format!("{remaining} chunks left");
+        return format!("{} left", format_count(remaining, "chunk"));
     }
     let seconds = elapsed.as_secs_f64() * remaining as f64 / moved as f64;
-    format!("{remaining} of {total} chunks left, {}", format::format_duration(seconds as u64))
+    format!(
+        "{remaining} of {} left, {}",
+        format_count(total, "chunk"),
+        format::format_duration(seconds as u64)
+    )
 }
 
 #[cfg(test)]

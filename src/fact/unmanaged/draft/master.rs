@@ -11,6 +11,7 @@ use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
 use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{DaemonSettings, ExportRule, TopologyEntry, VersionLine};
+use crate::plural::format_count;
 
 /// The MooseFS version and configuration of the active master.
 pub struct MasterConfig {
@@ -107,7 +108,10 @@ fn read_exports(
         remarks.add_for_machine(
             RemarkSeverity::Blocker,
             active,
-            format!("mfsexports.cfg has {} lines that mfsctl cannot reproduce", unparsed.len()),
+            format!(
+                "mfsexports.cfg has {} that mfsctl cannot reproduce",
+                format_count(unparsed.len(), "line")
+            ),
             advice,
         );
     }

@@ -6,6 +6,7 @@ use crate::fact::unmanaged::{UnmanagedMachine, config};
 use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{DaemonSettings, VersionLine};
+use crate::plural::format_count;
 
 /// Settings that failover requires to have these values. mfsctl writes them itself, or they are the
 /// default.
@@ -46,7 +47,7 @@ pub fn note_unknown_lines(
         let lines = if lines.len() == 1 {
             "1 line that is".to_owned()
         } else {
-            format!("{} lines that are", lines.len())
+            format!("{} that are", format_count(lines.len(), "line"))
         };
         remarks.add_for_machine(
             RemarkSeverity::Change,

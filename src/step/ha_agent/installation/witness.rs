@@ -13,6 +13,7 @@ use crate::fact::HostFacts;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::NodeRole;
 use crate::inventory::secret::Secret;
+use crate::plural::format_count;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::moosefs::{daemon, departure};
@@ -114,10 +115,11 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         actions.extend(needs_restart.then(restart));
     }
 
-    let count = voting_witnesses(view).count();
+    let witnesses = format_count(voting_witnesses(view).count(), "witness");
+    let port = view.cluster.ha.witness_port;
     Ok(StepOutcome::from_actions(
         actions,
-        format!("one of {count} witnesses, answering on port {}", view.cluster.ha.witness_port),
+        format!("answering on port {port}; the cluster has {witnesses}"),
     ))
 }
 

@@ -14,6 +14,7 @@ use crate::inventory::layout::{
 };
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
+use crate::plural::format_count;
 use crate::step::moosefs::chunk_mounts;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepView};
@@ -123,7 +124,10 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
         if keeps_moosefs { Vec::new() } else { rpm_key_removal_actions(facts) };
     let title = match count {
         0 => "remove the state files of mfsctl".to_owned(),
-        _ => format!("remove {count} files that mfsctl created, and its state files"),
+        _ => format!(
+            "remove {} that mfsctl created, and its state files",
+            format_count(count, "file")
+        ),
     };
     actions.push(
         HostAction::run(title, script_command(REMOVE_FILES_SCRIPT, &arguments))
