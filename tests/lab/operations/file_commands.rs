@@ -105,7 +105,7 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         w.mfsctl(&["file", "repair", "/stale", "--yes"], 300)
             .assert_exit(0)
-            .assert_output(&["1 chunks were recovered"]);
+            .assert_output(&["1 chunk was recovered"]);
         w.sh("cl", "seq 30000 | cmp - /mnt/mfs/stale");
         w.sh("cs", "[ $(stat -c %U /mnt/mfs1/mfsctl-saved/*) = mfs ]");
     }),

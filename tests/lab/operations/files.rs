@@ -92,7 +92,7 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         let set = ["class", "set", "fast", "/fast", "--recursive"];
         w.mfsctl(&set, 120).assert_exit(3).assert_output(&[
-            "0 instead of 1 replicas on chunkservers with its labels, missing: S (1 files)",
+            "0 instead of 1 replica on chunkservers with its labels, missing: S (1 file)",
         ]);
         w.mfsctl(&[&set[..], &accept].concat(), 120).assert_exit(0);
         w.edit_inventory("HDD_LEAVE_SPACE_DEFAULT: 128MiB", LABEL);
@@ -102,7 +102,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory(LABEL, "HDD_LEAVE_SPACE_DEFAULT: 128MiB");
         w.mfsctl(&["provision", "--yes"], 300)
             .assert_exit(3)
-            .assert_output(&["fast: 0 instead of 1 replicas", "(1 files)"]);
+            .assert_output(&["fast: 0 instead of 1 replica", "(1 file)"]);
         w.sh("cs", "grep -q '^LABELS = S' /etc/mfs/mfschunkserver.cfg");
         w.mfsctl(&["provision", "--yes", "--accept", "storage-classes"], 600).assert_exit(0);
         w.sh("cs", "! grep -q '^LABELS' /etc/mfs/mfschunkserver.cfg");

@@ -68,7 +68,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("m2", &format!("printf /sbin/drbdadm >{HELPER_PARAMETER}"));
         w.wait_until("m2", "drbd | grep -q UpToDate/UpToDate", 120);
         block_witness_port(w);
-        w.mfsctl(PROVISION, 600).assert_exit(4).assert_output(&["0 of 1 witnesses"]);
+        w.mfsctl(PROVISION, 600).assert_exit(4).assert_output(&["0 of 1 witness"]);
         apply_nft_rules(w, "delete table bridge site");
     }),
     ("a_killed_failover_test_reconnects_and_is_repeated", |w| {
