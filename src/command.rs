@@ -210,7 +210,9 @@ pub fn run_cli(
     )
     .and_then(|()| {
         tracing::debug!(target: "mfsctl", version = env!("CARGO_PKG_VERSION"), "started");
-        run_command(&make_context(cli.global), cli.command).inspect_err(
+        let context = make_context(cli.global);
+        let result = remote::threads::catch_start_failure(|| run_command(&context, cli.command))?;
+        result.inspect_err(
             |error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"),
         )
     });

@@ -16,6 +16,7 @@
 use std::fmt;
 
 use remote::RemoteError;
+use remote::threads::ThreadStartError;
 use serde_json::{Value, json};
 
 /// The category of an error, which determines the exit status.
@@ -302,6 +303,15 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+impl From<ThreadStartError> for Error {
+    fn from(error: ThreadStartError) -> Self {
+        Self::failed(error.to_string()).hint(
+            "mfsctl needs a thread for each node: raise the limit on processes (`ulimit -u`, \
+             systemd's TasksMax) or on memory (`ulimit -v`), then run the command again",
+        )
+    }
+}
 
 impl From<RemoteError> for Error {
     fn from(error: RemoteError) -> Self {

@@ -244,6 +244,18 @@ fn sibling_modules_have_no_import_cycle() {
     );
 }
 
+/// `std::thread::spawn` panics if the system grants no more threads.
+#[test]
+fn threads_are_started_without_a_panic() {
+    let panicking = Regex::new(r"\bthread::spawn\(|\bscope\.spawn\(").unwrap();
+    let mut violations = find_rust_files(vec!["src".into(), "crates/remote/src".into()]);
+    violations.retain(|path| {
+        let text = fs::read_to_string(path).unwrap();
+        panicking.is_match(text.split(UNIT_TESTS_HEADER).next().unwrap())
+    });
+    assert!(violations.is_empty(), "start threads with `remote::threads`: {violations:?}");
+}
+
 #[test]
 fn module_files_are_named_after_their_modules() {
     let mut violations =

@@ -1,5 +1,5 @@
 //! Tests that input past a limit is refused quickly and with little memory, and that the message
-//! names the limit.
+//! names the limit. Also tests mfsctl under the limits of the system.
 
 use std::fs;
 use std::process::Command;
@@ -98,5 +98,59 @@ fn input_past_a_limit_is_refused_within_a_second_and_100_mb() {
             && message.contains(limit)
             && message.len() < 1000;
         assert!(is_refused, "{setup}; {command_line:.60}: {}\n{message:.1000}", output.status);
+    }
+}
+
+/// Runs mfsctl with 1 GiB of address space for a cluster of 60 nodes, and returns its exit status
+/// and output. It has a network namespace of its own, so every node is unreachable.
+fn run_on_sixty_nodes(arguments: &[&str], environment: &[(&str, &str)]) -> (Option<i32>, String) {
+    let home = tempfile::tempdir().unwrap();
+    let mut inventory = include_str!("lab/inventories/small.yaml").to_owned();
+    for number in 100..156 {
+        inventory += &format!("  k{number}: {{address: 172.16.1.{number}, roles: [client]}}\n");
+    }
+    fs::write(home.path().join("inventory.yaml"), inventory).unwrap();
+
+    let output = Command::new("/usr/bin/timeout")
+        .args(["120", "unshare", "--map-root-user", "--net", "prlimit", "--as=1073741824"])
+        .arg(assert_cmd::cargo::cargo_bin!("mfsctl"))
+        .args(arguments)
+        .current_dir(&home)
+        .env_clear()
+        .env("HOME", home.path())
+        .envs(environment.iter().copied())
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.code(), text)
+}
+
+#[test]
+fn sixty_nodes_are_queried_within_a_gib_of_address_space() {
+    let (code, output) = run_on_sixty_nodes(&["status", "--json", "--exit-zero"], &[]);
+
+    assert_eq!(code, Some(0), "{output:.2000}");
+    assert!(output.contains("k155") && !output.contains("thread"), "{output:.2000}");
+}
+
+#[test]
+fn a_lack_of_threads_is_an_ordinary_error() {
+    // Only a few stacks of this size fit into the address space.
+    let large_stacks = [("RUST_MIN_STACK", "200000000")];
+    for (arguments, expected_code, expected_text) in [
+        (&["status"][..], 1, "hint: mfsctl needs a thread for each node"),
+        (&["status", "--json"], 1, "\"kind\": \"failed\""),
+        (&["status", "--check"], 3, "UNKNOWN"),
+        (&["exec", "all", "--", "true"], 1, "`ulimit -v`"),
+        (&["exporter", "--listen", "0.0.0.0:0"], 1, "`ulimit -v`"),
+    ] {
+        let (code, output) = run_on_sixty_nodes(arguments, &large_stacks);
+
+        assert_eq!(code, Some(expected_code), "{arguments:?}: {output:.2000}");
+        assert!(
+            output.contains("cannot start a thread") && output.contains(expected_text),
+            "{output}"
+        );
+        assert!(!output.contains("panicked"), "{output}");
     }
 }

@@ -11,6 +11,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use remote::threads;
 use serde_json::json;
 
 use self::progress::{FinishedBatch, WriteProgress};
@@ -167,7 +168,7 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
         let stop = &stop;
         state.client_batches = writer.is_some().then_some(batch_receiver);
         let client = writer.map(move |mount| {
-            scope.spawn(move || {
+            threads::spawn_scoped(scope, move || {
                 writer::write_and_verify_records(connector, mount, batch_sender, stop)
             })
         });

@@ -82,9 +82,10 @@ pub fn run_exporter(context: &CommandContext, args: &ExporterArgs) -> Result<()>
     })
     .map_err(|e| Error::failed(format!("{address}: {e}")))?;
     if interrupt.is_requested() {
-        Ok(())
-    } else {
-        Err(Error::failed("the background collection stopped unexpectedly")
-            .hint("this is a bug in mfsctl: please report it"))
+        return Ok(());
     }
+
+    collector.join()?;
+    Err(Error::failed("the background collection stopped unexpectedly")
+        .hint("this is a bug in mfsctl: please report it"))
 }

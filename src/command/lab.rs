@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use lab::{self, DebianSuite, Lab, LabDirs, LabError, MASTER_MEMORY_MIB};
+use remote::threads;
 
 use crate::cli::value_args::{duration_parser, print_warning};
 use crate::context::CommandContext;
@@ -485,8 +486,10 @@ fn apply_to_nodes(
 ) -> Result<()> {
     let action = &action;
     let results: Vec<_> = std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            nodes.iter().map(|node| scope.spawn(move || action(lab, node))).collect();
+        let threads: Vec<_> = nodes
+            .iter()
+            .map(|node| threads::spawn_scoped(scope, move || action(lab, node)))
+            .collect();
         threads
             .into_iter()
             .map(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))

@@ -205,7 +205,9 @@ fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
 /// output, even after an error, and exits with the plugin's status.
 fn run_status_check(context: &CommandContext) -> Result<()> {
     let report = if context.global.format == OutputFormat::Table {
-        context.load_cluster().map(|cluster| collect_status_report(context, &cluster))
+        context.load_cluster().and_then(|cluster| {
+            Ok(remote::threads::catch_start_failure(|| collect_status_report(context, &cluster))?)
+        })
     } else {
         Err(Error::input("--check has its own output: remove --format or --json"))
     };

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use remote::local;
 use remote::shell::shell_quote;
+use remote::threads;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
@@ -383,7 +384,7 @@ fn drain_pipe(
     const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
     let (sender, receiver) = channel();
     let ended = Arc::clone(ended);
-    std::thread::spawn(move || {
+    threads::spawn(move || {
         let mut bytes = Vec::new();
         let mut buffer = [0; 4096];
         while bytes.len() as u64 <= MAX_SECRET_BYTES {

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use remote::Transport;
 use remote::semaphore::Semaphore;
+use remote::threads;
 
 use crate::context::CommandContext;
 use crate::engine::fleet::ssh_target;
@@ -41,7 +42,9 @@ pub fn examine_machines<T: Send>(
         let workers: Vec<_> = targets
             .iter()
             .map(|(text, ssh)| {
-                scope.spawn(move || semaphore.with_permit(|| connect_and_examine(text, ssh)))
+                threads::spawn_scoped(scope, move || {
+                    semaphore.with_permit(|| connect_and_examine(text, ssh))
+                })
             })
             .collect();
         workers

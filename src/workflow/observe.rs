@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use moosefs::protocol::MasterReport;
-use remote::{Connector, RemoteError, Transport};
+use remote::{Connector, RemoteError, Transport, threads};
 
 use crate::context::CommandContext;
 use crate::engine::event::EventSink;
@@ -70,7 +70,7 @@ fn with_slow_node_notice<T>(
     let (working, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
         let pending = &pending;
-        scope.spawn(move || {
+        threads::spawn_scoped(scope, move || {
             while ended.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
                 let late: Vec<String> = pending
                     .lock()

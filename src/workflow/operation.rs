@@ -436,19 +436,13 @@ fn run_with_timeout<T: Send + 'static>(
     spawn_detached(work).recv_timeout(timeout).ok()
 }
 
-/// Like [`try_spawn_detached`], but panics if no thread can be started.
-#[expect(clippy::expect_used, reason = "`std::thread::spawn` panics in the same way")]
-fn spawn_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
-    try_spawn_detached(work).expect("failed to spawn thread")
-}
-
 /// Runs `work` on a detached thread, and returns a receiver for its result.
-pub(super) fn try_spawn_detached<T: Send + 'static>(
+pub(super) fn spawn_detached<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> std::io::Result<Receiver<T>> {
+) -> Receiver<T> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    std::thread::Builder::new().spawn(move || drop(sender.send(work())))?;
-    Ok(receiver)
+    remote::threads::spawn(move || drop(sender.send(work())));
+    receiver
 }
 
 /// Returns the local operator as `user@host`. Under sudo, that is the invoking user.

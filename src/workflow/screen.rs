@@ -19,7 +19,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use crate::cli::OutputFormat;
 use crate::context::{CommandContext, supports_escape_sequences};
 use crate::error::{Error, ErrorKind, Result};
-use crate::workflow::operation::try_spawn_detached;
+use crate::workflow::operation::spawn_detached;
 
 /// Longest time between two redraws, and the interval at which messages from worker threads are
 /// processed.
@@ -144,7 +144,7 @@ fn register_stop_signals() -> io::Result<Arc<AtomicBool>> {
 /// a thread that can be left behind.
 pub fn poll_terminal_event() -> io::Result<Option<Event>> {
     let read_event = || event::poll(REDRAW_INTERVAL)?.then(event::read).transpose();
-    let receiver = try_spawn_detached(read_event)?;
+    let receiver = spawn_detached(read_event);
 
     while !is_terminal_closed() {
         match receiver.recv_timeout(REDRAW_INTERVAL) {

@@ -11,6 +11,7 @@ pub mod local;
 pub mod semaphore;
 pub mod shell;
 pub mod ssh;
+pub mod threads;
 pub mod transfer;
 
 use std::fmt;

@@ -14,6 +14,7 @@ use super::{
     CommandExit, CommandOutput, CommandRequest, OutputSink, RemoteError, STREAM_POLL_INTERVAL,
     STREAM_STOP_TIMEOUT, StreamOutcome, Transport,
 };
+use crate::threads;
 
 /// A transport that runs commands on this machine as the current user. Each command runs in its own
 /// process group, which is killed on a timeout.
@@ -59,7 +60,7 @@ impl LocalTransport {
         let mut stdin_guard = sink.is_some().then_some(stdin_guard);
         if let Some(mut stdin) = child.stdin.take() {
             let input = request.stdin.clone();
-            thread::spawn(move || {
+            threads::spawn(move || {
                 // A command that ends without reading its input is no error, so a broken pipe is
                 // not either.
                 let _ = stdin.write_all(&input);
@@ -146,7 +147,7 @@ impl Transport for LocalTransport {
 
         let (send, receive) = mpsc::channel();
         if let Some(stdout) = child.stdout.take() {
-            thread::spawn(move || {
+            threads::spawn(move || {
                 let mut lines = BufReader::new(stdout);
                 let mut line = String::new();
                 let first = lines.read_line(&mut line).map(|_| line);
@@ -201,7 +202,7 @@ impl Drop for LocalTransport {
 /// Reads `source` to its end in a new thread, and delivers all bytes as one message.
 fn read_all_in_background(source: Option<impl Read + Send + 'static>) -> mpsc::Receiver<Vec<u8>> {
     let (send, receive) = mpsc::channel();
-    thread::spawn(move || {
+    threads::spawn(move || {
         let mut bytes = Vec::new();
         if let Some(mut source) = source {
             let _ = source.read_to_end(&mut bytes);
@@ -215,7 +216,7 @@ fn read_all_in_background(source: Option<impl Read + Send + 'static>) -> mpsc::R
 /// the receiver is dropped.
 fn stream_in_background(source: Option<impl Read + Send + 'static>) -> mpsc::Receiver<Vec<u8>> {
     let (send, receive) = mpsc::sync_channel(16);
-    thread::spawn(move || {
+    threads::spawn(move || {
         let Some(mut source) = source else { return };
         let mut buffer = [0; 32 * 1024];
         while let Ok(n @ 1..) = source.read(&mut buffer) {

@@ -6,6 +6,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use remote::Connector;
+use remote::threads::{self, ThreadStartError};
 
 use super::server::HttpResponse;
 use crate::engine::fleet::Fleet;
@@ -73,7 +74,7 @@ impl MetricsCollector {
     /// Starts the background thread, which collects at once and then every `interval` until `stop`
     /// is requested.
     ///
-    /// The thread is never joined, because a node that hangs must not delay the exit.
+    /// The thread is not joined at a signal, because a node that hangs must not delay the exit.
     pub fn start(
         cluster: Cluster,
         connector: Arc<dyn Connector>,
@@ -84,7 +85,7 @@ impl MetricsCollector {
         let name = cluster.name.clone();
         let latest = Arc::new(Mutex::new(None));
         let worker_latest = Arc::clone(&latest);
-        let worker = thread::spawn(move || {
+        let worker = threads::spawn(move || {
             run_collection_loop(&cluster, &*connector, jobs, interval, &worker_latest, &stop)
         });
         Self { cluster: name, interval, latest, worker }
@@ -93,6 +94,12 @@ impl MetricsCollector {
     /// Returns whether the background thread has ended.
     pub fn has_stopped(&self) -> bool {
         self.worker.is_finished()
+    }
+
+    /// Waits for the background thread, which must have stopped. Fails if it could not start a
+    /// thread of its own.
+    pub fn join(self) -> std::result::Result<(), ThreadStartError> {
+        threads::join(self.worker)
     }
 
     /// Returns the response to a GET request for `/metrics` or `/healthz`, or `None` for any other

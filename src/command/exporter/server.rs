@@ -116,7 +116,8 @@ pub fn serve_http(
                 break;
             };
 
-            scope.spawn(move || {
+            // If no thread can be started, this connection is closed and the server continues.
+            let _ = thread::Builder::new().spawn_scoped(scope, move || {
                 // A client that disconnects is not an error of the server.
                 let _ = handle_connection(&stream, router);
                 drop(permit);

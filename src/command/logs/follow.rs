@@ -8,7 +8,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use remote::semaphore::Semaphore;
-use remote::{CommandRequest, Connector, RemoteError, STREAM_POLL_INTERVAL, StreamOutcome};
+use remote::{
+    CommandRequest, Connector, RemoteError, STREAM_POLL_INTERVAL, StreamOutcome, threads,
+};
 
 use super::window::ReorderWindow;
 use super::{FetchedLog, LogSelection};
@@ -70,8 +72,9 @@ pub(super) fn stream_logs(
     let names: BTreeSet<String> = selection.nodes.iter().cloned().collect();
     let connector = fleet.connector();
     thread::scope(|scope| {
-        let printer =
-            scope.spawn(move || deliver_in_order(&receiver, &selection.nodes, interrupt, on_line));
+        let printer = threads::spawn_scoped(scope, move || {
+            deliver_in_order(&receiver, &selection.nodes, interrupt, on_line)
+        });
         fleet.for_each_host(&names, |node, slot, connect_limit| {
             let log =
                 node_logs.iter().find(|a| a.node == node.name).and_then(|a| a.log.as_ref().ok());

@@ -37,7 +37,7 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
 
     let (usage_sender, usage_receiver) = mpsc::channel::<ClusterUsage>();
     let (effect_sender, effect_receiver) = mpsc::channel();
-    // This thread is never joined, so that a hanging node does not keep the operator waiting.
+    // Quitting does not wait for this thread, because a node may hang.
     let poll_loop = move || {
         let mut watcher = UsageSampler::new(&cluster, Fleet::new(&cluster, &connector, jobs));
         let mut paused = false;
@@ -59,12 +59,15 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
         }
     };
 
-    thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}top")).spawn(poll_loop).map_err(
-        |e| Error::failed(format!("cannot start the thread that queries the nodes: {e}")),
-    )?;
-    let poller_ended_error = || {
-        Error::failed("the thread that queries the nodes has exited")
-            .hint("this is a bug in mfsctl: please report it")
+    let poller =
+        thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}top")).spawn(poll_loop).map_err(
+            |e| Error::failed(format!("cannot start the thread that queries the nodes: {e}")),
+        )?;
+    let poller = std::cell::Cell::new(Some(poller));
+    let poller_ended_error = || match poller.take().map(remote::threads::join) {
+        Some(Err(error)) => Error::from(error),
+        _ => Error::failed("the thread that queries the nodes has exited")
+            .hint("this is a bug in mfsctl: please report it"),
     };
     let mut view = TopScreen::new(
         &name,

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::ops::ControlFlow;
 use std::sync::mpsc;
-use std::thread;
 
 use moosefs::protocol::InodeLocation;
+use remote::threads;
 use serde_json::json;
 
 use super::{
@@ -75,7 +75,8 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
     // Print on a separate thread: a pager blocks the output, and the master disconnects clients
     // that are idle meanwhile.
     let (row_sender, row_receiver) = mpsc::channel::<String>();
-    let printer = thread::spawn(move || row_receiver.iter().all(|part| report::stream_text(&part)));
+    let printer =
+        threads::spawn(move || row_receiver.iter().all(|part| report::stream_text(&part)));
     let now = jiff::Zoned::now();
     let mut totals = (0, 0);
     let result = scan_trash(&mut operation, &patterns, window, &mut |_, matches, _| {

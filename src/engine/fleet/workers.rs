@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
 
+use remote::threads;
+
 use crate::engine::slot::{ConnectionSlot, KEEP_ALIVE_INTERVAL};
 use crate::inventory::model::Node;
 
@@ -22,7 +24,7 @@ pub(super) fn run_workers<T: Send>(
         let closed_barrier = barrier.0.lock();
         let mut workers = Vec::new();
         for (node, slot) in hosts {
-            workers.push(scope.spawn(move || {
+            workers.push(threads::spawn_scoped(scope, move || {
                 barrier.wait();
                 let result = active.run_then_keep_alive(slot, |slot| work(node, slot));
                 (node.name.clone(), result)
@@ -31,7 +33,7 @@ pub(super) fn run_workers<T: Send>(
 
         let has_idle_connections = idle.values_mut().any(|slot| slot.transport().is_some());
         if has_idle_connections {
-            scope.spawn(move || active.keep_alive(idle.values_mut()));
+            threads::spawn_scoped(scope, move || active.keep_alive(idle.values_mut()));
         }
         drop(closed_barrier);
 
@@ -45,7 +47,7 @@ pub(super) fn run_workers<T: Send>(
 /// A barrier that is locked while the worker threads are spawned. Hosts wait for each other, so no
 /// worker may start before all of them exist.
 ///
-/// If the system grants too few threads (`ulimit -u`, a container's limit), spawning panics and
+/// If the system grants too few threads (`ulimit -u`, a container's limit), spawning unwinds and
 /// poisons the mutex, which ends the waiting workers.
 #[derive(Default)]
 struct StartBarrier(Mutex<()>);

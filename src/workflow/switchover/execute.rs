@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use remote::CommandRequest;
+use remote::threads;
 
 use super::verify::{SwitchoverStatus, await_switchover_result};
 use super::{SwitchoverDirection, gap_probe, plan_switchover, timings};
@@ -136,8 +137,11 @@ pub fn with_gap_measurement<T>(
     let port = master_client_port(cluster);
 
     thread::scope(|scope| {
-        let probe = observer
-            .map(|node| scope.spawn(|| gap_probe::measure_gap(connector, node, &vip, port, &stop)));
+        let probe = observer.map(|node| {
+            threads::spawn_scoped(scope, || {
+                gap_probe::measure_gap(connector, node, &vip, port, &stop)
+            })
+        });
         let stop_guard = StopOnDrop(&stop);
         let result = work(operation);
         drop(stop_guard);
