@@ -41,10 +41,31 @@ struct MarkdownRenderer {
     in_image: bool,
     /// The manual page to which the current link leads, and its `#section` or an empty string.
     link_target: Option<(String, String)>,
-    /// For each enclosing list, its next item number, or `None` if it has bullets.
-    lists: Vec<Option<u64>>,
-    item_prefix: String,
+    /// The enclosing lists, the outermost first.
+    lists: Vec<OpenList>,
+    /// The number or bullet of the current item, until its first line is written.
+    item_marker: Option<String>,
     rows: Vec<Vec<TableCell>>,
+}
+
+/// A list whose items are being rendered.
+struct OpenList {
+    /// The number of the next item, or `None` if the list has bullets.
+    next_number: Option<u64>,
+    /// The column of the numbers or bullets.
+    marker_column: usize,
+    /// The column of the current item's text, and of the lists that are nested in it.
+    text_column: usize,
+}
+
+impl OpenList {
+    /// Begins the next item, and returns its indented number or bullet.
+    fn start_item(&mut self) -> String {
+        let marker = self.next_number.map_or("- ".to_owned(), |number| format!("{number}. "));
+        self.next_number = self.next_number.map(|number| number + 1);
+        self.text_column = self.marker_column + marker.len();
+        " ".repeat(self.marker_column) + &marker
+    }
 }
 
 impl MarkdownRenderer {
@@ -52,7 +73,8 @@ impl MarkdownRenderer {
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Text(text) if self.in_code_block => {
-                text.lines().for_each(|line| self.out += &format!("    {line}\n"))
+                let indent = " ".repeat(self.lists.last().map_or(0, |list| list.marker_column) + 4);
+                text.lines().for_each(|line| self.out += &format!("{indent}{line}\n"))
             }
             Event::Text(_) if self.in_image => {}
             Event::Text(text) => self.text += &text,
@@ -80,17 +102,14 @@ impl MarkdownRenderer {
             }
             Tag::List(start) => {
                 self.flush_paragraph();
-                self.lists.push(*start);
+                let column = self.text_column();
+                self.lists.push(OpenList {
+                    next_number: *start,
+                    marker_column: column,
+                    text_column: column,
+                });
             }
-            Tag::Item => {
-                self.item_prefix = match self.lists.last_mut() {
-                    Some(Some(number)) => {
-                        *number += 1;
-                        format!("{}. ", *number - 1)
-                    }
-                    _ => "- ".to_owned(),
-                };
-            }
+            Tag::Item => self.item_marker = self.lists.last_mut().map(OpenList::start_item),
             Tag::TableHead | Tag::TableRow => self.rows.push(Vec::new()),
             _ => {}
         }
@@ -112,7 +131,9 @@ impl MarkdownRenderer {
             TagEnd::Link => self.replace_link_with_command(),
             TagEnd::List(_) => {
                 self.lists.pop();
-                self.out.push('\n');
+                if self.lists.is_empty() {
+                    self.out.push('\n');
+                }
             }
             TagEnd::CodeBlock => {
                 self.in_code_block = false;
@@ -169,14 +190,20 @@ impl MarkdownRenderer {
         };
     }
 
+    /// Returns the column at which text begins in the current list item, or 0 outside lists.
+    fn text_column(&self) -> usize {
+        self.lists.last().map_or(0, |list| list.text_column)
+    }
+
     /// Writes the pending text as a wrapped paragraph or list item.
     fn flush_paragraph(&mut self) {
         let text = std::mem::take(&mut self.text);
         if text.is_empty() {
             return;
         }
+        let indent = " ".repeat(self.text_column());
         let prefix =
-            if self.in_quote { "  ! ".to_owned() } else { std::mem::take(&mut self.item_prefix) };
+            if self.in_quote { indent + "  ! " } else { self.item_marker.take().unwrap_or(indent) };
         self.out += wrap_paragraph(&prefix, &text, usize::from(self.width)).trim_end();
         self.out += if self.lists.is_empty() { "\n\n" } else { "\n" };
     }
@@ -285,5 +312,37 @@ mod tests {
             render_manual_page("one\n\n![The dashboard](images/x.svg)\n\ntwo", Some(120), false),
             "one\n\ntwo\n"
         );
+    }
+
+    #[test]
+    fn nested_lists_and_their_commands_are_indented() {
+        let text = [
+            "1. Remove the disk.",
+            "2. If it has a volume group:",
+            "   1. Delete the group, which frees the device.",
+            "",
+            "          vgremove old",
+            "",
+            "   2. Erase it.",
+            "      - Twice.",
+            "",
+            "   Then check it.",
+            "3. Add the disk.",
+        ];
+        let expected = [
+            "1. Remove the disk.",
+            "2. If it has a volume group:",
+            "   1. Delete the group, which frees the",
+            "      device.",
+            "       vgremove old",
+            "",
+            "   2. Erase it.",
+            "      - Twice.",
+            "   Then check it.",
+            "3. Add the disk.",
+        ];
+
+        let shown = render_manual_page(&text.join("\n"), Some(40), false);
+        assert_eq!(shown.lines().collect::<Vec<_>>(), expected);
     }
 }
