@@ -7,6 +7,7 @@ pub mod command;
 mod command_reference;
 mod keys;
 mod page;
+mod paths;
 mod plurals;
 mod questions;
 pub mod shown;

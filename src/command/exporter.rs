@@ -25,7 +25,7 @@ use crate::report;
 ///
 /// There is no authentication: listen on the loopback address, or use a proxy that
 /// authenticates. SIGTERM and Ctrl-C stop the exporter cleanly. A dashboard, alert
-/// rules and units are in `monitoring/` (see `mfsctl docs exporter`).
+/// rules and units come with the manual (see `mfsctl docs exporter`).
 ///
 /// Examples:
 ///   mfsctl exporter
