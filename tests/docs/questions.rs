@@ -82,6 +82,10 @@ const QUESTIONS: &[(&str, &str, &str)] = &[
     ("mfsctl cannot log in any more.", "login refused", "ssh -v"),
     ("A master machine is dead for good.", "dead master", "Give the new machine one empty disk"),
     ("The computer with mfsctl is dead.", "without mfsctl", "mfs-ha status"),
+    ("The cluster is full.", "cluster full", "The chunkservers are full"),
+    ("How do I install without internet?", "offline install", "Nodes without internet access"),
+    ("How long does a failover take?", "how long failover takes", "A typical failover takes"),
+    ("Do I need RAID or JBOD?", "raid jbod filesystem", "MooseFS needs no RAID"),
 ];
 
 /// An operator on call reads no more words than this.

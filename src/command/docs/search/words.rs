@@ -28,7 +28,7 @@ const STOP_WORDS: &str = "a about actually after again all already also always a
 
 /// Words that carry little information about the subject of a query.
 pub const WEAK_WORDS: &str = "back bad best big change clean correct day different each end \
-                              explain fast find finish first forever full good great help hour \
+                              explain fast find finish first forever good great help hour \
                               idea kind last left little long lot many mean minute month much need \
                               new night normal number often ok old one only own part people place \
                               point problem question quick real role same second short situation \
@@ -46,6 +46,7 @@ ask confirm prompt
 automatic schedule cron daily hourly nightly timer
 away absent disconnect down offline outage unreachable
 downtime interrupt interruption
+duration time
 balance rebalance spread uneven
 begin beginner first newcomer start
 browser cgi dashboard gui web webinterface
@@ -104,6 +105,7 @@ unmount detach umount";
 /// alternative spellings.
 const PHRASE_REPLACEMENTS: &[(&str, &str)] = &[
     ("getting started", "beginner"),
+    ("how long", "duration"),
     ("every day", "daily"),
     ("every hour", "hourly"),
     ("every night", "nightly"),
@@ -253,7 +255,7 @@ fn stem_word(word: &str) -> Stem {
     let word = Some(word.trim_end_matches(|character: char| character.is_ascii_digit()))
         .filter(|name| name.len() > 2)
         .unwrap_or(word);
-    let ending = ["ing", "ed", "es", "s", "e"]
+    let ending = ["ation", "ing", "ed", "es", "s", "e"]
         .into_iter()
         .find(|end| word.len() > end.len() + 2 && word.ends_with(end) && !word.ends_with("ss"));
     let stem = word.strip_suffix(ending.unwrap_or_default()).unwrap_or(word);
