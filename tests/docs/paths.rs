@@ -25,7 +25,11 @@ const NOT_IN_THE_SOURCE: &[&str] = &[
 /// Returns the place and the content of each text that mfsctl prints.
 fn program_texts() -> Vec<(String, String)> {
     let place = |file: PathBuf, line| format!("{}:{line}", file.display());
-    user_visible_texts().into_iter().map(|(file, line, text)| (place(file, line), text)).collect()
+    user_visible_texts()
+        .into_iter()
+        .filter(|(file, ..)| !file.ends_with("README.md"))
+        .map(|(file, line, text)| (place(file, line), text))
+        .collect()
 }
 
 /// Returns the path and the content of each page that `mfsctl docs` prints.
@@ -41,7 +45,14 @@ fn manual_texts() -> Vec<(String, String)> {
 /// Rust strings that are a single word.
 fn file_definitions() -> String {
     let mut files = Vec::new();
-    for root in ["src", "crates/node/src", "crates/jobs/src", "crates/backup/src", "playbooks"] {
+    for root in [
+        "src",
+        "crates/node/src",
+        "crates/jobs/src",
+        "crates/backup/src",
+        "crates/lab/src",
+        "playbooks",
+    ] {
         collect_files(Path::new(root), &mut files);
     }
 
