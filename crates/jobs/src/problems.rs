@@ -137,17 +137,24 @@ pub fn check_disk(disk: &ChunkserverDisk) -> Option<DataHealthProblem> {
 
 pub fn check_missing_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
     let count = chunks.missing;
+    let chunks_are = format_chunks_are(count);
     let problem = ProblemKind::ChunksMissing
-        .with(format!("{count} chunks are missing: the affected files cannot be read"));
+        .with(format!("{chunks_are} missing: the affected files cannot be read"));
     (count > 0).then_some(DataHealthProblem { magnitude: count, ..problem })
 }
 
 pub fn check_endangered_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
     let count = chunks.endangered;
+    let chunks_are = format_chunks_are(count);
     (count > 0).then(|| {
         ProblemKind::ChunksEndangered
-            .with(format!("{count} chunks are endangered: only one replica of each is left"))
+            .with(format!("{chunks_are} endangered: only one replica of each is left"))
     })
+}
+
+/// Formats `1 chunk is` or `12 chunks are`.
+fn format_chunks_are(count: u64) -> String {
+    if count == 1 { "1 chunk is".to_owned() } else { format!("{count} chunks are") }
 }
 
 /// Returns the used share of the connected chunkservers' space, or `None` if they have no space.
@@ -233,7 +240,7 @@ pub fn check_retention(job: &Job, record: &JobRecord, now: i64) -> Vec<DataHealt
 
     if record.future_copies > 0 {
         let message = format!(
-            "the {} has {} copies that are dated in the future",
+            "the {} has copies that are dated in the future: {}",
             job.description(),
             record.future_copies
         );
