@@ -366,7 +366,7 @@ fn a_dead_chunkserver_blocks_a_switchover_only_until_it_is_accepted() {
             && refused.contains("add `--accept chunkservers-connected`"),
         "{refused}"
     );
-    let moved = run_command_on(&inventory, "failover --yes --accept chunkservers-connected");
+    let moved = run_command_on(&inventory, "failover --yes --accept chunkservers-connected -v");
     assert!(moved.starts_with("exit 0\n") && moved.contains("3 connected"), "{moved}");
     assert_eq!(moved.matches("dead: connect").count(), 1, "nobody waits for it once more: {moved}");
     let other = run_command_on(&inventory, "failover --yes --accept replication-in-sync");
