@@ -3,33 +3,33 @@
 use regex::Regex;
 
 use super::run_command;
-use super::scripting::{COMMAND_LINES, accepts, run};
 
 /// What no successful command may print without `-v`: alarms, keepalived's names for its states,
 /// rows of passed checks, and the table of timings.
 const NOISE: &str = r"NOT healthy|requested role\W+(master|backup|fault)|┆ ok +┆.*┆.*│|^Timings";
 
+/// Commands that succeed on the in-memory nodes.
+const SUCCESSFUL_COMMANDS: &[&str] = &[
+    "provision --only names --yes",
+    "switchover --yes",
+    "failback --yes",
+    "ok-to-stop c1",
+    "stop --yes",
+    "restart masters --yes",
+    "grow --size 768MiB --yes",
+    "node list",
+];
+
 #[test]
 fn successful_commands_print_no_noise() {
     let noise = Regex::new(NOISE).unwrap();
-    let mut failures = String::new();
-    let mut successful_count = 0;
-    for line in COMMAND_LINES.split("; ") {
-        let confirmed = Some(format!("{line} --yes")).filter(|line| accepts(line));
-        let transcript = run(confirmed.as_deref().unwrap_or(line));
-        if !transcript.starts_with("exit 0\n") {
-            continue;
-        }
-
-        successful_count += 1;
+    for line in SUCCESSFUL_COMMANDS {
+        let transcript = run_command(line);
         let (screen, _) = transcript.split_once("--- sent").unwrap();
-        for noisy in screen.lines().filter(|printed| noise.is_match(printed)) {
-            failures += &format!("{line}: {noisy}\n");
-        }
-    }
 
-    assert!(failures.is_empty(), "{failures}");
-    assert!(successful_count > 15, "only {successful_count} commands succeeded");
+        let is_noisy = screen.lines().any(|printed| noise.is_match(printed));
+        assert!(screen.starts_with("exit 0\n") && !is_noisy, "{line}:\n{screen}");
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::run_command;
 
 /// A command line for every command that contacts nodes. It is also run with `--dry-run` and with
 /// `--yes` if it has those flags.
-pub const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; doctor slow; \
+const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; doctor slow; \
                              doctor --fix; ok-to-stop c1; stop; idle: start; restart c1; reboot: \
                              reboot c1; switchover; failover; failback; drill; grow --size 768MiB; \
                              node add k1; node remove c1; disk add c1 /mnt/mfs1; disk remove c1 \
@@ -67,14 +67,14 @@ fn without_scenario(line: &str) -> &str {
     line.rsplit(": ").next().unwrap()
 }
 
-pub fn accepts(line: &str) -> bool {
+fn accepts(line: &str) -> bool {
     mfsctl::command::parse_command_line(
         format!("mfsctl {}", without_scenario(line)).split(' ').map(Into::into),
     )
     .is_ok()
 }
 
-pub fn run(line: &str) -> String {
+fn run(line: &str) -> String {
     if line.contains("jobs ") {
         return super::run_command_on(
             &format!("{}jobs: {{backup: hourly}}\n", super::cluster::INVENTORY),
