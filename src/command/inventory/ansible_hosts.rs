@@ -13,6 +13,7 @@ use super::variable_files::{VariableFiles, import_error};
 use crate::error::Result;
 use crate::inventory::foreign::ImportError;
 use crate::inventory::foreign::ansible::{AnsibleHost, AnsibleInventory, AnsibleVariables};
+use crate::plural::format_count;
 use crate::report::print_message;
 
 const PROGRAM: &str = "ansible-inventory";
@@ -52,8 +53,8 @@ pub fn resolve_ansible_hosts(
 
     if let Some(program) = find_program().filter(|_| is_worth_asking) {
         if is_large {
-            let hosts = inventory.host_count();
-            print_message(&format!("waiting for {PROGRAM}, which is slow for {hosts} hosts"));
+            let hosts = format_count(inventory.host_count(), "host");
+            print_message(&format!("waiting for {PROGRAM}, which is slow for {hosts}"));
         }
         if let Some(answer) = ask_ansible(&program, file) {
             print_message(&format!("read with {PROGRAM}"));

@@ -45,11 +45,11 @@ find_other_next_kernel() {
   next=/boot/vmlinuz-$running
   for image in /boot/vmlinuz-[1-9]*; do [ ! "$image" -nt "$next" ] || next=$image; done
   next=${next#/boot/vmlinuz-}
-  [ "$next" != "$running" ] && [ "$(printf '%s\n' "$running" "$next" | sort -V | tail -n 1)" = "$next" ]
+  [ "$next" != "$running" ] && [ "$(printf '%s\n' "$running" "$next" | sort -V | tail -n 1)" = "$next" ] &&
+    [ "$(grubby --default-kernel 2>/dev/null)" != "/boot/vmlinuz-$running" ]
 }
 read -r running </proc/sys/kernel/osrelease
-if find_other_next_kernel && now=$(generation "$running") && [ "$(generation "$next")" != "$now" ] &&
-  [ "$(grubby --default-kernel 2>/dev/null)" != "/boot/vmlinuz-$running" ]; then
+if find_other_next_kernel && now=$(generation "$running") && [ "$(generation "$next")" != "$now" ]; then
   echo @next-without; echo "$next"
 fi
 if [ $well = yes ]; then

@@ -16,6 +16,7 @@ use crate::inventory::model::{
 };
 use crate::inventory::reader::did_you_mean;
 use crate::inventory::suggest::format_word_list;
+use crate::plural::format_count;
 
 const ONE_CHUNKSERVER_PER_MACHINE: &str = "several chunkserver processes on one machine are not \
                                            supported, so list all its disks in one node";
@@ -423,7 +424,10 @@ pub fn check_witnesses(
         return;
     }
     if witnesses.len() > MAX_WITNESSES {
-        let message = format!("{} witnesses exceed the limit of {MAX_WITNESSES}", witnesses.len());
+        let message = format!(
+            "{} the limit of {MAX_WITNESSES}",
+            format_count(witnesses.len(), "witness exceeds")
+        );
         let hint = format!(
             "name a few in different racks, as in `witnesses: [{}]` under ha",
             witnesses[..SUGGESTED_WITNESSES].join(", ")

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
-use crate::plural::format_count;
 
 /// A business or team with its own directory, export and mounts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

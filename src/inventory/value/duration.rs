@@ -6,6 +6,7 @@ use jiff::Span;
 
 use super::ValueErrorKind::{Ambiguous, Malformed, MissingUnit, OutOfRange};
 use super::{Parsed, Quantity, ValueError, ValueResult, ValueWarning, suggest};
+use crate::plural::format_count;
 
 pub const MILLISECOND: Duration = Duration::from_millis(1);
 pub const SECOND: Duration = Duration::from_secs(1);
@@ -82,8 +83,8 @@ impl DurationRule {
 
         let warning = other_readings.map(|hint| {
             let message = match text.strip_suffix('m') {
-                Some(count) => format!("{text} is {count} minutes, not months"),
-                None => format!("{text} has no unit: it is {text} seconds"),
+                Some(count) => format!("{text} is {}, not months", format_count(count, "minute")),
+                None => format!("{text} has no unit: it is {}", format_count(text, "second")),
             };
             ValueWarning::new(message, hint)
         });

@@ -10,6 +10,7 @@ mod outcome;
 use jobs::Schedule;
 
 use super::{Parsed, ValueResult, ValueWarning};
+use crate::plural::format_count;
 
 /// Schedules have a few words. The limit bounds the search for a similar one.
 const MAX_SCHEDULE_BYTES: usize = 300;
@@ -39,7 +40,7 @@ pub fn parse_schedule(text: &str) -> ValueResult<Schedule> {
 fn describe_capital_m(text: &str) -> Option<ValueWarning> {
     let count = text.split_whitespace().last()?.strip_suffix('M')?;
     Some(ValueWarning::new(
-        format!("{text} is every {count} minutes, not months"),
+        format!("{text} is every {}, not months", format_count(count, "minute")),
         english::suggest_minutes_or_months(count),
     ))
 }

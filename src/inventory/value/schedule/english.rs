@@ -12,6 +12,7 @@ use crate::inventory::suggest::closest_match;
 use crate::inventory::value::ValueError;
 use crate::inventory::value::clock::parse_clock_time;
 use crate::inventory::value::duration::{parse_duration, parse_span};
+use crate::plural::format_count;
 
 const FILLER_WORDS: [&str; 13] =
     ["a", "an", "and", "at", "day", "each", "every", "of", "on", "once", "per", "starting", "the"];
@@ -116,7 +117,7 @@ pub fn parse(text: &str) -> ScheduleResult {
 
 /// Builds a hint with both readings of `every COUNTm`.
 pub fn suggest_minutes_or_months(count: &str) -> String {
-    suggest_intervals([format!("{count}m"), format!("{count} months")]).hint
+    suggest_intervals([format!("{count}m"), format_count(count, "month")]).hint
 }
 
 /// Returns an error that suggests each of two intervals, or else the nearest shorter one.
@@ -279,7 +280,7 @@ fn read_number(words: &[String], index: usize) -> Result<Term, TermError> {
         }
         ("M", 1..) => Err(TermError::Invalid(suggest_intervals([
             format!("{number}m"),
-            format!("{number} months"),
+            format_count(number, "month"),
         ]))),
         ("", 1..=31) if is_in_month && !is_hour => Ok(Term::Ordinal(number)),
         ("st" | "nd" | "rd" | "th", 1..=31) if is_in_month || (follows_the && !counts_months) => {
