@@ -1,1 +1,1 @@
-# Generation of these scripts: 65
+# Generation of these scripts: 66
