@@ -182,15 +182,16 @@ fn port_465_means_implicit_tls() {
 }
 
 #[test]
-fn a_shell_command_with_an_unclosed_quote_is_refused_and_not_shown() {
+fn a_shell_command_with_an_unclosed_quote_is_reported_and_not_shown() {
     for overlay in [
         "jobs: {backup: {after: upload --key \"s3cret}}",
         "vip: {address: 10.0.0.9, command: move --key 's3cret}",
     ] {
-        let errors = load(overlay).unwrap_err();
+        let warnings = load(overlay).unwrap().warnings;
+        let warnings = String::from_iter(warnings.iter().map(ToString::to_string));
         assert!(
-            errors.contains("quote that is not closed") && !errors.contains("s3cret"),
-            "{errors}"
+            warnings.contains("quote that is not closed") && !warnings.contains("s3cret"),
+            "{warnings}"
         );
     }
 }

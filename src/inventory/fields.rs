@@ -21,6 +21,7 @@ use super::native_line;
 use super::reader::{ExpectedValue, ValueReader, as_yes_or_no, missing_colon_hint};
 use super::rule::{self, ValidationResult};
 use super::secret::Secret;
+use super::shell_quotes::find_unclosed_quote;
 use super::stored_secret::SecretKind;
 use super::suggest::format_word_list;
 use super::tree::{self, YamlNode, YamlValue};
@@ -344,6 +345,23 @@ impl<'a> KeyReader<'_, '_, 'a> {
     pub fn secret(self, validate: fn(&str) -> ValidationResult) -> Option<Secret> {
         self.read_with(ValueShape::Secret, |reader, tree, label| {
             reader.read_valid_secret(tree, label, validate)
+        })
+    }
+
+    /// Reads a shell command, which is a secret. An unclosed quote is only a warning, because it
+    /// must not keep the operator from running other commands.
+    pub fn shell_command(self) -> Option<Secret> {
+        self.read_with(ValueShape::Secret, |reader, tree, label| {
+            let command =
+                reader.read_valid_secret(tree, label, super::rule::validate_shell_command)?;
+
+            if let Some(opening) = find_unclosed_quote(command.expose()) {
+                let kind = if opening == '(' { "parenthesis" } else { "quote" };
+                let message = format!("{label} will fail: it has a {kind} that is not closed");
+                let hint = format!("add the counterpart of {opening}");
+                reader.diagnostics.warn(tree.at, message, hint);
+            }
+            Some(command)
         })
     }
 

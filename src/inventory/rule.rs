@@ -9,8 +9,6 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use remote::{ConnectionTarget, ssh};
 
-use super::shell_quotes::find_unclosed_quote;
-
 /// The result of validating a string. The error states what is allowed.
 pub type ValidationResult = Result<(), &'static str>;
 
@@ -497,14 +495,7 @@ pub fn validate_password(text: &str) -> ValidationResult {
 
 /// Accepts a shell command, which may have several lines.
 pub fn validate_shell_command(text: &str) -> ValidationResult {
-    require_valid(!text.trim().is_empty() && !text.contains('\0'), "write a shell command")?;
-    match find_unclosed_quote(text) {
-        None => Ok(()),
-        Some('\'') => Err("the shell command has a single quote that is not closed"),
-        Some('"') => Err("the shell command has a double quote that is not closed"),
-        Some('`') => Err("the shell command has a backquote that is not closed"),
-        Some(_) => Err("the shell command has a parenthesis that is not closed"),
-    }
+    require_valid(!text.trim().is_empty() && !text.contains('\0'), "write a shell command")
 }
 
 #[cfg(test)]

@@ -134,7 +134,7 @@ impl BackupSchedule {
                 "shell command that runs after each backup, with the backup's directory in the \
                  variable MFS_BACKUP",
             )
-            .secret(rule::validate_shell_command);
+            .shell_command();
         let test_restore = f
             .key(
                 "test_restore",

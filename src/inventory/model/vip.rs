@@ -31,7 +31,7 @@ impl VipCommand {
             "shell command that runs when a master gains or loses the virtual IP, for networks \
              where ARP cannot move it",
         );
-        let run = run.secret(rule::validate_shell_command);
+        let run = run.shell_command();
         let timeout = f
             .key("command_timeout", "timeout for one run of `command`; default 30s")
             .duration(TIMEOUT);
