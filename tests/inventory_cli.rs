@@ -358,7 +358,7 @@ fn an_invalid_tenant_command_leaves_the_inventory_unchanged() {
             "tenant add t1 --quota lots",
             "error: --quota lots: expected a size for tenant quota",
         ),
-        (&minimal, "tenant add t1 --trashtime 1h30m", "trash time \"1h30m\" is not a duration"),
+        (&minimal, "tenant add t1 --trashtime long", "expected a duration for trash time"),
         (
             &minimal,
             "tenant add t1 --goal 99",
