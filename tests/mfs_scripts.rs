@@ -365,11 +365,14 @@ fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
 
 #[test]
 fn a_refused_mount_names_the_setting_at_once_and_is_removed() {
-    for (reason, expected) in [
-        ("No such file or directory", "its folder /my web does not exist in MooseFS"),
-        ("Incorrect password", "Compare 'password' of this mount"),
-        ("Password is needed", "Compare 'password' of this mount"),
-        ("Permission denied", "Under 'exports' in the inventory"),
+    let classic = "mfsmount PATH fuse rw,mfssubfolder=/my\\040web,_netdev 0 0\n";
+    let like_nfs = "m:9521:/web PATH moosefs rw 0 0\n";
+    for (fstab_line, reason, expected) in [
+        (classic, "No such file or directory", "its folder /my web does not exist in MooseFS"),
+        (like_nfs, "Not a directory", "its folder /web does not exist in MooseFS"),
+        (classic, "Incorrect password", "Compare 'password' of this mount"),
+        (classic, "Password is needed", "Compare 'password' of this mount"),
+        (classic, "Permission denied", "Under 'exports' in the inventory"),
     ] {
         let node = NodeScriptSandbox::new();
         fs::remove_file(node.path("bin/grep")).unwrap();
@@ -378,13 +381,16 @@ fn a_refused_mount_names_the_setting_at_once_and_is_removed() {
         node.write_stub("umount", "#!/bin/sh\n: >\"$STATE/mounts\"\n");
         node.write_stub(
             "systemctl",
-            "#!/bin/sh\nprintf '%s\\n' \"mfs#m:9421/my\\\\040web $STATE/mount fuse rw\" >\"$STATE/mounts\"\n",
+            "#!/bin/sh\necho \"mfs#m:9421 $STATE/mount fuse rw\" >\"$STATE/mounts\"\n",
         );
+        let mount_point = node.path("mount").display().to_string();
+        fs::write(node.path("fstab"), fstab_line.replace("PATH", &mount_point)).unwrap();
         let log_line = format!("echo 'cl mfsmount[7]: mfsmaster register error: {reason}'\n");
         node.write_stub("journalctl", &format!("#!/bin/sh\n{log_line}{log_line}"));
 
         let script = join_scripts(&["mfs-mounted.sh", "mfs-mount.sh"])
             .replace("[ ! -d /run/systemd/system ]", "false")
+            .replace("/etc/fstab", "\"$STATE/fstab\"")
             .replace("/proc/mounts", "\"$STATE/mounts\"");
         let mut mount = node.command("timeout");
         mount.args(["60", "sh", "-c", &script, "mfsctl"]).arg(node.path("mount"));

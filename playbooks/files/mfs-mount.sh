@@ -57,7 +57,8 @@ mount_log() {
 explain_refusal() {
     case $1 in
     *'register error: No such file or directory'* | *'register error: Not a directory'*)
-        folder=$(grep -sF " $escaped fuse" /proc/mounts | sed -n '$s,^[^/ ]*\([^ ]*\) .*,\1,p')
+        # The line has either the option mfssubfolder, or a source of the form HOST:FOLDER.
+        folder=$(grep -sF " $escaped " /etc/fstab | sed -n 's/.*mfssubfolder=\([^, ]*\).*/\1/p; s,^[^/ #]*:\(/[^ ]*\) .*,\1,p' | tail -n 1)
         printf '%s cannot be mounted: its folder %b does not exist in MooseFS.\n' "$path" "$folder"
         echo "Correct 'folder' of this mount in the inventory, or create that directory through a mount of its parent."
         ;;
