@@ -134,7 +134,7 @@ fn rejected_setting_or_export_is_reported_with_its_line() {
         (
             "CHUNKS_SOFT_DEL_LIMIT = 0\nCHUNKS_LOOP_MIN_TIME = 60",
             "",
-            "delete limit is zero !!! (because of the setting CHUNKS_SOFT_DEL_LIMIT)",
+            "delete limit is zero !!!; chunk init error (because of the setting CHUNKS_SOFT_DEL_LIMIT)",
         ),
         (
             "WORKING_USER = nobody-of-that-name",
