@@ -452,7 +452,7 @@ fn times_are_shown_as_understood_and_a_future_clock_time_purges_nothing() {
     assert_at_one_in_the_morning(
         "trashtime set 6m /a",
         0,
-        &["/a: 24h → 1h", "write 180d for 6 months"],
+        &["/a: 24h → 1h", "write 6mo for months"],
     );
 }
 
