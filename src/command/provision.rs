@@ -269,7 +269,10 @@ fn verify(operation: &mut Operation, applied: AppliedPlan) -> Result<()> {
     if let Some(test) = failover_test {
         test.run(operation, &mut results);
     }
-    if run::all_succeeded(&results) {
+
+    // A run with nothing to do must need no round trip after the survey.
+    let has_changed_a_node = results.values().any(|result| !result.done.is_empty());
+    if has_changed_a_node && run::all_succeeded(&results) {
         store_inventory_copy(operation);
     }
     finish_convergence(operation, &results, "up to date")
