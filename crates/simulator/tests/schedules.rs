@@ -271,7 +271,7 @@ fn adverts_are_sent_at_the_interval_that_ships() {
     let seconds = failover_core::DEFAULT_ADVERT_INTERVAL_MS as f64 / 1000.0;
     assert!(
         include_str!("../../../docs/inventory-keys.md")
-            .contains(&format!("VRRP advertisements; default {seconds},"))
+            .contains(&format!("VRRP advertisements; default {seconds}s,"))
     );
 }
 
