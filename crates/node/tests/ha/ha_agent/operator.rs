@@ -47,8 +47,11 @@ fn seize_without_witnesses_reaches_them_later_and_the_previous_master_gives_way(
 
     wait_for_log(&node2, "fence: a person has confirmed that the peer is dead");
     node2.set_peer_lost("Primary");
-    let _node2_agent = start_agent(&node2);
+
+    // The witnesses return before the agent starts. Otherwise one might return in the middle of a
+    // query and miss it, and the agent does not repeat a query that a majority has granted.
     witnesses.set_all_unreachable(false);
+    let _node2_agent = start_agent(&node2);
     witnesses.wait_until_all_vote_for(&node2, "node2");
     node2.wait_until("the witnesses have it", |n| !n.exists("var/forced"));
 
