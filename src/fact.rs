@@ -27,6 +27,7 @@ pub mod ha_report;
 pub mod holder;
 pub mod hosts;
 pub mod identity;
+pub mod inventory_copy;
 pub mod journal;
 pub mod load;
 pub mod log;
@@ -224,6 +225,12 @@ impl FactError {
 /// The outputs of all probes of one host, by probe name.
 pub type ProbeOutputs = BTreeMap<String, ProbeOutput>;
 
+/// Returns the digest in a line `HEX  -` as sha256sum prints it, or `None` for any other line.
+fn parse_sha256sum_line(line: &str) -> Option<String> {
+    let hex = line.strip_suffix("  -")?;
+    (hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_hexdigit())).then(|| hex.to_owned())
+}
+
 /// All facts that a survey collected on one host. Most fields correspond to one submodule.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct HostFacts {
@@ -262,6 +269,9 @@ pub struct HostFacts {
     pub drill: Option<journal::LastDrill>,
     /// Masters only: the last run in the journal that applied an inventory to the nodes.
     pub last_applied: Option<journal::RunBegin>,
+    /// The checksum of the inventory's copy, if the node has a readable one. Collected only when a
+    /// plan is made.
+    pub inventory_copy_checksum: Option<String>,
     /// The node's part in an unfinished conversion between a single master and a pair.
     pub conversion: Option<conversion::ConversionPhase>,
     /// What keeps each mount busy, if that was probed (see

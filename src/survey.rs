@@ -13,8 +13,8 @@ use crate::fact::conversion::ConversionPhase;
 use crate::fact::holder::{self, HoldersByMount, MountUse};
 use crate::fact::{
     FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent,
-    identity, journal, maintenance, moosefs, mount, network, node_program, open_files, package,
-    scheduler, system, unit, witness,
+    identity, inventory_copy, journal, maintenance, moosefs, mount, network, node_program,
+    open_files, package, scheduler, system, unit, witness,
 };
 use crate::inventory::layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -27,10 +27,18 @@ const LIVE_SURVEY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The probes whose output is file content and must be preserved byte for byte.
 const BINARY_PROBES: &[&str] = &["files"];
 /// The probes that only planning needs.
-const PLANNING_PROBES: &[&str] = &["block", firewall::NAME];
+const PLANNING_PROBES: &[&str] = &["block", firewall::NAME, inventory_copy::NAME];
 /// The probes that a live view omits.
-const EXPENSIVE_PROBES: &[&str] =
-    &["files", "packages", "block", "pending", "program", firewall::NAME, witness::NAME];
+const EXPENSIVE_PROBES: &[&str] = &[
+    "files",
+    "packages",
+    "block",
+    "pending",
+    "program",
+    firewall::NAME,
+    witness::NAME,
+    inventory_copy::NAME,
+];
 
 /// The probes whose output the debug log may show. The others read configuration files, mount
 /// options or repository addresses.
@@ -84,6 +92,9 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
 
     if layout::high_availability::is_witness(cluster, node) {
         probes.push(witness::witness_probe(&layout::high_availability::witness_vote_file(cluster)));
+    }
+    if cluster.stores_inventory_copy(node) {
+        probes.push(inventory_copy::inventory_copy_probe(layout::INVENTORY_COPY));
     }
     if cluster.runs_jobs(node) {
         probes.push(scheduler::jobs_probe());
@@ -154,6 +165,10 @@ pub fn parse_host_facts(
         node_program: node_program::parse_node_program_facts(output_text(outputs, "program")),
         witness: witness::parse_witness_facts(output_text(outputs, witness::NAME))?,
         jobs: outputs.get(scheduler::NAME).map(scheduler::parse_jobs_state),
+        inventory_copy_checksum: inventory_copy::parse_inventory_copy_checksum(output_text(
+            outputs,
+            inventory_copy::NAME,
+        )),
         pending,
         leftovers,
         ..HostFacts::default()
@@ -270,9 +285,14 @@ fn describe_hung_probe(probe_name: &str) -> String {
         "units" => "systemd does not answer `systemctl`".to_owned(),
         "packages" => "the package database (`rpm -q`, `dpkg-query`) does not answer".to_owned(),
         "drbd" => "DRBD, or the disk below it, does not answer".to_owned(),
-        "files" | "pending" | "system" | "moosefs" | "mounts" | "identity" | witness::NAME => {
-            "a disk or a mount does not answer".to_owned()
-        }
+        "files"
+        | "pending"
+        | "system"
+        | "moosefs"
+        | "mounts"
+        | "identity"
+        | witness::NAME
+        | inventory_copy::NAME => "a disk or a mount does not answer".to_owned(),
         firewall::NAME => "the firewall (`firewall-cmd`, `ufw`, `nft`) does not answer".to_owned(),
         other => format!("no answer about {other}"),
     }

@@ -22,7 +22,7 @@ use crate::step::storage::drbd;
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::change::{self, secret_replacement_warning};
 use crate::workflow::copies::ensure_no_copy_loss;
-use crate::workflow::inventory_copy::store_inventory_copy;
+use crate::workflow::inventory_copy::{is_inventory_copy_outdated, store_inventory_copy};
 use crate::workflow::mounts::ensure_no_renamed_tenant_directory;
 use crate::workflow::nodes;
 use crate::workflow::operation::{Operation, operator_identity};
@@ -146,6 +146,7 @@ struct AppliedPlan<'a> {
     /// Whether the plan changed a witness, which may then abstain.
     may_leave_abstention: bool,
     observed_masters: Vec<&'a Node>,
+    has_outdated_copy: bool,
 }
 
 /// Plans `job` from `state`, and observes further hosts if the plan depends on them. Returns the
@@ -241,9 +242,17 @@ fn act<'a>(
         .nodes_with_role(NodeRole::Master)
         .filter(|master| facts_of(&job.state, &master.name).is_some())
         .collect();
+    let has_outdated_copy = is_inventory_copy_outdated(operation.cluster, &job.state);
 
     let results = operation.converge(job)?;
-    Ok(AppliedPlan { results, requirements, failover_test, may_leave_abstention, observed_masters })
+    Ok(AppliedPlan {
+        results,
+        requirements,
+        failover_test,
+        may_leave_abstention,
+        observed_masters,
+        has_outdated_copy,
+    })
 }
 
 /// Runs the tests that need the finished cluster, then records and reports the result.
@@ -254,6 +263,7 @@ fn verify(operation: &mut Operation, applied: AppliedPlan) -> Result<()> {
         failover_test,
         may_leave_abstention,
         observed_masters,
+        has_outdated_copy,
     } = applied;
 
     if may_leave_abstention
@@ -270,9 +280,7 @@ fn verify(operation: &mut Operation, applied: AppliedPlan) -> Result<()> {
         test.run(operation, &mut results);
     }
 
-    // A run with nothing to do must need no round trip after the survey.
-    let has_changed_a_node = results.values().any(|result| !result.done.is_empty());
-    if has_changed_a_node && run::all_succeeded(&results) {
+    if has_outdated_copy && run::all_succeeded(&results) {
         store_inventory_copy(operation);
     }
     finish_convergence(operation, &results, "up to date")

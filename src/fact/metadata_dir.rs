@@ -12,7 +12,7 @@ use moosefs::metadata::{
 use remote::shell;
 
 use super::node_program::metadata_command;
-use super::{FactError, ShellProbe};
+use super::{FactError, ShellProbe, parse_sha256sum_line};
 
 const NAME: &str = "metadata-dir";
 
@@ -100,12 +100,6 @@ pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory,
 
     directory.files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(directory)
-}
-
-/// Returns the digest in a line `HEX  -` as sha256sum prints it, or `None` for any other line.
-fn parse_sha256sum_line(line: &str) -> Option<String> {
-    let hex = line.strip_suffix("  -")?;
-    (hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_hexdigit())).then(|| hex.to_owned())
 }
 
 /// Parses the fields of a line that describes a file's content. For a changelog it takes the gaps

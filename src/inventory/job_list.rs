@@ -73,6 +73,11 @@ impl Cluster {
         self.backup_schedule().is_some_and(|backup| backup.nodes.contains(&node.name))
     }
 
+    /// Returns whether `node` keeps a copy of the inventory, as the masters and backup nodes do.
+    pub fn stores_inventory_copy(&self, node: &Node) -> bool {
+        node.has_role(NodeRole::Master) || self.stores_backups(node)
+    }
+
     /// Returns whether `node` needs the timer, for jobs or for the alerts about the health of the
     /// data.
     pub fn runs_jobs(&self, node: &Node) -> bool {

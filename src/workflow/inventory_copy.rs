@@ -1,17 +1,29 @@
 //! Keeps a copy of the inventory, without its secrets, on the masters and on the nodes with
 //! scheduled backups. The entry point is [`store_inventory_copy`].
 
+use moosefs::metadata::sha256_hex;
 use remote::CommandRequest;
 
 use super::inventory_file::{load_draft, read_inventory_for_edit};
 use super::operation::Operation;
 use crate::inventory::layout::INVENTORY_COPY;
-use crate::inventory::model::{Cluster, NodeRole};
+use crate::inventory::model::{Cluster, Node};
+use crate::step::{ClusterState, facts_of};
 
 /// Replaces the file `$1` with standard input, unless it has that content.
 const STORE_SCRIPT: &str = r#"mkdir -p "${1%/*}" && umask 077 || exit
 dd of="$1.new" conv=fsync status=none || exit
 if cmp -s "$1.new" "$1"; then rm "$1.new"; else mv "$1.new" "$1"; fi"#;
+
+/// Returns whether the copy is missing or differs on a node that `state` has facts about.
+pub fn is_inventory_copy_outdated(cluster: &Cluster, state: &ClusterState) -> bool {
+    let Some(text) = cluster.source.render_without_secrets() else { return false };
+    let checksum = sha256_hex(text.as_bytes());
+
+    nodes_with_copy(cluster)
+        .filter_map(|node| facts_of(state, &node.name))
+        .any(|facts| facts.inventory_copy_checksum.as_ref() != Some(&checksum))
+}
 
 /// Stores the copy on those of its nodes that this run is connected to. A failure is only a
 /// warning, because the cluster does not need the copy.
@@ -36,12 +48,8 @@ fn store_copy_of(cluster: &Cluster, operation: &mut Operation) {
     let mut request = CommandRequest::new(["sh", "-c", STORE_SCRIPT, "mfsctl", INVENTORY_COPY]);
     request.stdin = text.into_bytes();
 
-    let mut nodes = cluster.names_with_role(NodeRole::Master);
-    let backups = cluster.jobs.iter().filter_map(|jobs| jobs.backup.as_ref());
-    nodes.extend(backups.flat_map(|backup| backup.nodes.iter().cloned()));
-
-    for node in nodes {
-        let reason = match operation.fleet.run_if_connected(&node, &request) {
+    for Node { name: node, .. } in nodes_with_copy(cluster) {
+        let reason = match operation.fleet.run_if_connected(node, &request) {
             Some(Ok(output)) if !output.success() => output.stderr_text().trim().to_owned(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(_)) | None => continue,
@@ -49,5 +57,32 @@ fn store_copy_of(cluster: &Cluster, operation: &mut Operation) {
         let warning =
             format!("warning: {node}: the copy of the inventory is not updated: {reason}");
         operation.monitor.print_note(&warning);
+    }
+}
+
+fn nodes_with_copy(cluster: &Cluster) -> impl Iterator<Item = &Node> {
+    cluster.nodes.iter().filter(|node| cluster.stores_inventory_copy(node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::testing::StepFixture;
+
+    #[test]
+    fn copy_is_outdated_until_every_reachable_master_has_its_checksum() {
+        let mut world = StepFixture::new();
+        let text = world.cluster.source.render_without_secrets().unwrap();
+        let is_outdated =
+            |world: &StepFixture| is_inventory_copy_outdated(&world.cluster, &world.state);
+
+        world.facts_mut("node1").inventory_copy_checksum = Some(sha256_hex(text.as_bytes()));
+        assert!(is_outdated(&world), "node2 has no copy");
+
+        world.facts_mut("node2").inventory_copy_checksum = Some(sha256_hex(b"name: older"));
+        assert!(is_outdated(&world));
+
+        world.state.insert("node2".to_owned(), Err("no route".to_owned()));
+        assert!(!is_outdated(&world));
     }
 }

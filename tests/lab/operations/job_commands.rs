@@ -9,6 +9,13 @@ const JOBS: &str = "jobs:
   backup: {schedule: monthly, keep: 1, test_restore: never}
   snapshots: [{path: /data, schedule: monthly, keep: 1}]
 ";
+const CALENDAR_JOB: &str =
+    "{path: /archive, schedule: '*:0/2', keep: {last: 2, monthly: 3, yearly: 3}}";
+const EXPORTS: &str = "exports:
+  - {network: 172.16.1.11, path: /, options: [rw, alldirs, admin, maproot=0]}
+  - {network: 172.16.1.41-172.16.1.42, path: /, options: [rw, maproot=0], password: for-masters}
+  - {network: 172.16.1.47, path: /, options: [rw, maproot=0], password: for-virtual-ip}
+";
 const BACKUP_NODES: [&str; 3] = ["m1", "m2", "cs"];
 
 pub const SCENARIOS: &[LabScenario] = &[
@@ -62,6 +69,46 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "expiry-paused");
         w.mfsctl(&["jobs", "resume"], 60).assert_exit(0);
         assert_eq!(count_backups_after_scheduled_run(w), [2; 3]);
+    }),
+    ("a_calendar_schedule_keeps_monthly_and_yearly_snapshots", |w| {
+        let days = "2022-05-01 2022-11-01 2023-03-01 2023-09-10 2023-09-20 2023-10-05 2023-10-25";
+        w.sh(
+            "cl",
+            &format!(
+                "cd /mnt/mfs && mkdir archive && for day in {days}; do \
+                 mfsmakesnapshot archive .snapshots/archive-auto-$day-120000Z || exit; done"
+            ),
+        );
+        w.edit_inventory("snapshots: [", &format!("snapshots: [{CALENDAR_JOB}, "));
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+
+        // A new job runs at once, so only its second snapshot shows the schedule.
+        let list = "ls /mnt/mfs/.snapshots | sed -n 's/^archive-auto-//p'";
+        w.wait_until("cl", &format!("[ $({list} | grep -vc '^202[23]') = 2 ]"), 300);
+        let listing = w.sh("cl", list);
+        let times: Vec<&str> = listing.lines().collect();
+
+        assert_eq!(times[..3], ["2022-11-01-120000Z", "2023-09-20-120000Z", "2023-10-25-120000Z"]);
+        let minute: u8 = times[4]["YYYY-MM-DD-hh".len()..][..2].parse().unwrap();
+        assert!(minute.is_multiple_of(2), "{times:?}");
+    }),
+    ("snapshots_use_the_export_password_of_their_source_address", |w| {
+        w.edit_inventory("clients:", &format!("{EXPORTS}clients:"));
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+
+        for source in ["172.16.1.47", "172.16.1.42"] {
+            let route = "$(ip route show table local 172.16.1.47 | sed 's/ src .*//')";
+            w.sh("m2", &format!("ip route change {route} table local src {source}"));
+            w.sh("m2", &format!("ip route get 172.16.1.47 | grep -F 'src {source}'"));
+            w.mfsctl(&["jobs", "run", "/data"], 300).assert_exit(0);
+        }
+    }),
+    ("an_edit_that_changes_no_node_reaches_the_copy_of_the_inventory", |w| {
+        w.edit_inventory("storage: {size: 512MiB}", "storage: {size: 0.5GiB}");
+        w.mfsctl(&["provision", "--yes"], 600).assert_nothing_to_do();
+        for node in BACKUP_NODES {
+            w.sh(node, "grep -F 0.5GiB /var/lib/mfsctl/inventory.yaml");
+        }
     }),
 ];
 
