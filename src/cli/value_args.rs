@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::error::{Error, Result, quote_if_needed};
 use crate::inventory::rule::parse_host_address;
 use crate::inventory::value::duration::{DAY, DurationRule, MINUTE, SECOND};
-use crate::inventory::value::{Parsed, ValueError, ValueResult};
+use crate::inventory::value::{ParsedValue, ValueError, ValueResult};
 use crate::report;
 
 /// Parses the argument `text` of `flag`, and prints its warning if it has one.
@@ -25,7 +25,7 @@ pub fn argument_error(flag: &str, text: &str, error: ValueError) -> Error {
 }
 
 /// Prints the warning about an argument, if it has one, and returns its value.
-pub fn print_warning<T>(parsed: Parsed<T>) -> T {
+pub fn print_warning<T>(parsed: ParsedValue<T>) -> T {
     if let Some(warning) = parsed.warning {
         report::print_message(&format!("warning: {}; {}", warning.message, warning.fix));
     }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
-use super::diagnostic::SourcePosition;
+use super::diagnostic::{SourcePosition, find_password_value};
 use super::secret::MASK;
 use super::source::SecretSource;
 use super::stored_secret::StoredSecret;
@@ -13,8 +13,6 @@ use super::tree::{YamlNode, YamlValue};
 
 /// The comment that follows each removed secret in the copy, before the secret's name.
 pub const REMOVED_SECRET_COMMENT: &str = " # enter again: ";
-/// The options of exports and mounts whose value is a password.
-const PASSWORD_OPTIONS: [&str; 2] = ["password=", "md5pass="];
 
 /// An inventory as it was written. It contains secrets.
 #[derive(Clone, Default)]
@@ -108,10 +106,8 @@ fn quote(text: &str, is_plain: bool) -> String {
 
 /// Masks the password in a URL or in a line of options. Returns `None` if `text` has none.
 fn mask_embedded_password(text: &str) -> Option<String> {
-    let option_end =
-        PASSWORD_OPTIONS.iter().filter_map(|option| Some(text.find(option)? + option.len()));
-    if let Some(end) = option_end.min() {
-        let (before, value) = text.split_at(end);
+    if let Some(start) = find_password_value(text) {
+        let (before, value) = text.split_at(start);
         let rest = value.find([',', '\n']).map_or("", |end| &value[end..]);
         let rest = mask_embedded_password(rest).unwrap_or_else(|| rest.to_owned());
         return Some(format!("{before}{MASK}{rest}"));

@@ -248,13 +248,16 @@ impl DiagnosticCollector {
     }
 }
 
+/// Returns where the value of the first export or mount option with a password begins in `text`.
+pub fn find_password_value(text: &str) -> Option<usize> {
+    let options = ["password=", "md5pass="];
+    options.iter().filter_map(|option| Some(text.find(option)? + option.len())).min()
+}
+
 /// Cuts a text off at the value of an option such as `mfspassword=`. A line from fstab or
 /// mfsexports.cfg may be pasted anywhere, and a message then quotes it as an invalid value.
 fn mask_password_option(text: String) -> String {
-    let value_starts = ["password=", "md5pass="]
-        .into_iter()
-        .filter_map(|option| Some(text.find(option)? + option.len()));
-    match value_starts.min() {
+    match find_password_value(&text) {
         Some(start) => format!("{}…", &text[..start]),
         None => text,
     }

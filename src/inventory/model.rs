@@ -55,7 +55,7 @@ use super::secret::Secret;
 use super::suggest::closest_match;
 use super::tree::{YamlNode, YamlValue};
 use super::value::duration::{self, DurationRule};
-use super::value::size::{self, Rate, SizeRule};
+use super::value::size::{self, SizeRule, TransferRate};
 pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule};
 use crate::inventory::copy::InventorySource;

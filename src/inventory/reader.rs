@@ -16,7 +16,7 @@ use super::tree::{YamlKey, YamlNode, YamlValue};
 use super::value::duration::DurationRule;
 use super::value::size::SizeRule;
 use super::value::yes_no::parse_yes_or_no;
-use super::value::{Parsed, ValueError, ValueErrorKind, ValueResult};
+use super::value::{ParsedValue, ValueError, ValueErrorKind, ValueResult};
 use super::{LoadEnvironment, SourceText};
 
 /// Converts YAML values to typed values and collects the diagnostics and secrets.
@@ -249,7 +249,9 @@ impl<'a> ValueReader<'a> {
         let parse = |text: &str| {
             let error = |kind| ValueError::new(kind, format!("from {low} to {high}"));
             match text.parse() {
-                Ok(number) if (low..=high).contains(&number) => Ok(Parsed::without_warning(number)),
+                Ok(number) if (low..=high).contains(&number) => {
+                    Ok(ParsedValue::without_warning(number))
+                }
                 Ok(_) => Err(error(ValueErrorKind::OutOfRange)),
                 Err(_) => Err(error(ValueErrorKind::Malformed("a whole number"))),
             }

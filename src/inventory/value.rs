@@ -10,22 +10,22 @@ pub mod size;
 pub mod yes_no;
 
 /// The result of parsing a value.
-pub type ValueResult<T> = Result<Parsed<T>, ValueError>;
+pub type ValueResult<T> = Result<ParsedValue<T>, ValueError>;
 
 /// An accepted value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Parsed<T> {
+pub struct ParsedValue<T> {
     pub value: T,
     pub warning: Option<ValueWarning>,
 }
 
-impl<T> Parsed<T> {
+impl<T> ParsedValue<T> {
     pub fn without_warning(value: T) -> Self {
         Self { value, warning: None }
     }
 
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Parsed<U> {
-        Parsed { value: convert(self.value), warning: self.warning }
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> ParsedValue<U> {
+        ParsedValue { value: convert(self.value), warning: self.warning }
     }
 }
 
@@ -91,7 +91,7 @@ fn suggest(alternatives: impl IntoIterator<Item = String>) -> Option<String> {
 }
 
 /// A decimal number without a sign, and the text after it.
-struct Quantity<'a> {
+struct NumberWithUnit<'a> {
     /// The number as it is written.
     number: &'a str,
     unit: &'a str,
@@ -101,7 +101,7 @@ struct Quantity<'a> {
     divisor: u128,
 }
 
-impl<'a> Quantity<'a> {
+impl<'a> NumberWithUnit<'a> {
     /// Splits a text such as `1.5 TiB`. Returns `None` unless it begins with a number.
     fn parse(text: &'a str) -> Option<Self> {
         let text = text.trim();

@@ -33,19 +33,19 @@ const COMMAND_LINES: [(&str, &str); 13] = [
 ];
 
 /// An option or a positional argument of a command.
-struct Argument {
+struct CommandArgument {
     command: String,
     flag: Option<String>,
     /// Whether clap only passes the text on, so that the command must run to check it.
     is_checked_by_command: bool,
 }
 
-fn collect_arguments(path: &str, command: &clap::Command, found: &mut Vec<Argument>) {
+fn collect_arguments(path: &str, command: &clap::Command, found: &mut Vec<CommandArgument>) {
     let takes_quantity = |arg: &&clap::Arg| {
         let names = arg.get_value_names().unwrap_or_default();
         names.iter().any(|name| VALUE_NAMES.contains(&name.as_str()))
     };
-    found.extend(command.get_arguments().filter(takes_quantity).map(|arg| Argument {
+    found.extend(command.get_arguments().filter(takes_quantity).map(|arg| CommandArgument {
         command: path.to_owned(),
         flag: arg.get_long().map(|name| format!("--{name}")),
         is_checked_by_command: arg.get_value_parser().type_id() == TypeId::of::<String>(),
@@ -58,7 +58,7 @@ fn collect_arguments(path: &str, command: &clap::Command, found: &mut Vec<Argume
 
 /// Returns the hints with which mfsctl refuses `value`, or `None` if it accepts it. No node is
 /// reachable.
-fn refusal_of(argument: &Argument, value: &str) -> Option<Vec<String>> {
+fn refusal_of(argument: &CommandArgument, value: &str) -> Option<Vec<String>> {
     let directory = tempfile::tempdir().unwrap();
     std::fs::copy("inventory/lab.yaml", directory.path().join("i.yaml")).unwrap();
 

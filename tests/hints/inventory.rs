@@ -58,7 +58,7 @@ const OTHER_MISTAKES: [&str; 12] = [
 const MARKER: &str = "VALUE-UNDER-TEST";
 
 /// The result of loading an inventory in which one value was replaced.
-struct Outcome {
+struct LoadOutcome {
     /// The resolved cluster, if the inventory is valid.
     cluster: Option<Value>,
     /// The diagnostics in the line of the value.
@@ -71,7 +71,7 @@ fn complete_inventory() -> Value {
 
 /// Loads the complete inventory with `yaml` as the value at a JSON `pointer`. Asserts that no
 /// diagnostic shows a secret.
-fn load_with(pointer: &str, yaml: &str) -> Outcome {
+fn load_with(pointer: &str, yaml: &str) -> LoadOutcome {
     let mut document = complete_inventory();
     let (parent, key) = pointer.rsplit_once('/').unwrap();
     match document.pointer_mut(parent).unwrap() {
@@ -89,7 +89,7 @@ fn load_with(pointer: &str, yaml: &str) -> Outcome {
 
     assert!(!format!("{diagnostics:?}").contains("s3cret"), "{pointer}: {diagnostics:?}");
     diagnostics.retain(|diagnostic| diagnostic.line == line);
-    Outcome { cluster, diagnostics }
+    LoadOutcome { cluster, diagnostics }
 }
 
 /// Returns a JSON pointer to each key of each kind of section, and to the items of its lists.
@@ -144,7 +144,7 @@ fn nested_section<'s>(
 /// Follows a suggestion about the value at `pointer`. `KEY: VALUE` replaces the enclosing key of
 /// that name, and a mapping replaces the enclosing list item. Returns `None` for advice about
 /// another key.
-fn follow(pointer: &str, suggestion: &str) -> Option<Outcome> {
+fn follow(pointer: &str, suggestion: &str) -> Option<LoadOutcome> {
     let enclosing = |name: &str| {
         let end = format!("{pointer}/").rfind(&format!("/{name}/"))? + 1 + name.len();
         Some(&pointer[..end])
@@ -162,7 +162,7 @@ fn follow(pointer: &str, suggestion: &str) -> Option<Outcome> {
 
 /// Returns the resolved cluster as text. A disk's limit keeps its spelling there, so the optional
 /// unit of bytes is removed.
-fn meaning_of(outcome: &Outcome) -> Option<String> {
+fn meaning_of(outcome: &LoadOutcome) -> Option<String> {
     Some(outcome.cluster.as_ref()?.to_string().replace("B\"", "\""))
 }
 

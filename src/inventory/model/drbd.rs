@@ -12,7 +12,7 @@ pub struct DrbdConfig {
     pub protocol: char,
     pub cram_hmac_alg: String,
     pub secret: Secret,
-    pub resync_rate: Rate,
+    pub resync_rate: TransferRate,
     /// In seconds.
     pub startup_timeout: u64,
 }
@@ -50,7 +50,7 @@ impl DrbdConfig {
             resync_rate: f
                 .key("resync_rate", "rate of a resync; default 200MiB per second")
                 .read_with(ValueShape::Rate, read_resync_rate)
-                .unwrap_or_else(|| Rate::from_mib(200)),
+                .unwrap_or_else(|| TransferRate::from_mib(200)),
             startup_timeout: f
                 .key("startup_timeout", "how long a booting node waits for its peer; default 15s")
                 .duration(STARTUP_TIMEOUT)
@@ -84,12 +84,16 @@ fn read_protocol(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> 
 
 /// Reads the resync rate. A number without a unit means KiB per second to DRBD; it only causes a
 /// warning, because existing inventories may have one and their clusters work.
-fn read_resync_rate(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Rate> {
+fn read_resync_rate(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<TransferRate> {
     let number = tree.untagged_text().and_then(|text| text.parse::<u32>().ok());
     let Some((kib, rate)) =
-        number.and_then(|kib| Some((kib, Rate::parse(&format!("{kib}K")).ok()?)))
+        number.and_then(|kib| Some((kib, TransferRate::parse(&format!("{kib}K")).ok()?)))
     else {
-        return Some(reader.read_value(tree, label, Rate::parse)?.value);
+        return Some(reader.read_value(tree, label, TransferRate::parse)?.value);
     };
 
     reader.diagnostics.warn(

@@ -6,7 +6,7 @@ use jobs::{Retention, Schedule};
 use super::*;
 use crate::inventory::keys::SectionSchema;
 use crate::inventory::value::schedule::parse_schedule;
-use crate::inventory::value::{Parsed, ValueError, ValueErrorKind, ValueResult};
+use crate::inventory::value::{ParsedValue, ValueError, ValueErrorKind, ValueResult};
 
 pub const DEFAULT_JOBS_PORT: u16 = 9480;
 const MAX_KEPT_COPIES: u16 = 1000;
@@ -49,7 +49,7 @@ pub struct BackupSchedule {
 #[derive(Debug, Clone, Serialize)]
 pub struct VerifySchedule {
     pub schedule: Schedule,
-    pub rate: Rate,
+    pub rate: TransferRate,
 }
 
 /// When snapshots of a directory are made.
@@ -164,11 +164,11 @@ impl VerifySchedule {
         let rate = f
             .key("rate", "maximum average rate of a verification; default 10MiB per second")
             .read_with(ValueShape::Rate, |reader, tree, label| {
-                Some(reader.read_value(tree, label, Rate::parse)?.value)
+                Some(reader.read_value(tree, label, TransferRate::parse)?.value)
             });
         Some(Self {
             schedule: f.get("schedule").and(schedule)?,
-            rate: rate.unwrap_or_else(|| Rate::from_mib(10)),
+            rate: rate.unwrap_or_else(|| TransferRate::from_mib(10)),
         })
     }
 }
@@ -315,7 +315,7 @@ fn parse_last(text: &str, schedule: Schedule) -> ValueResult<usize> {
 
     count
         .filter(|count| *count <= usize::from(MAX_KEPT_COPIES))
-        .map(Parsed::without_warning)
+        .map(ParsedValue::without_warning)
         .ok_or_else(|| {
             let hint = format!("the limit is {MAX_KEPT_COPIES} copies: {RETENTION_EXAMPLE}");
             ValueError::new(ValueErrorKind::OutOfRange, hint)

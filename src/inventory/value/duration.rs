@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Span;
 
 use super::ValueErrorKind::{Ambiguous, Malformed, MissingUnit, OutOfRange};
-use super::{Parsed, Quantity, ValueError, ValueResult, ValueWarning, suggest};
+use super::{NumberWithUnit, ParsedValue, ValueError, ValueResult, ValueWarning, suggest};
 use crate::plural::format_count;
 
 pub const MILLISECOND: Duration = Duration::from_millis(1);
@@ -88,7 +88,7 @@ impl DurationRule {
             };
             ValueWarning::new(message, hint)
         });
-        Ok(Parsed { value: duration, warning })
+        Ok(ParsedValue { value: duration, warning })
     }
 
     /// Parses a duration for a field of 32 bits, and returns it in whole seconds.
@@ -99,7 +99,7 @@ impl DurationRule {
     /// Returns the duration that `text` stands for, whatever its length.
     fn read(&self, text: &str) -> Option<Duration> {
         let text = text.strip_prefix('+').unwrap_or(text);
-        match Quantity::parse(text) {
+        match NumberWithUnit::parse(text) {
             Some(plain) if plain.unit.is_empty() && self.has_plain_seconds => {
                 duration_from_nanos(plain.times(SECOND.as_nanos())?)
             }
@@ -125,7 +125,7 @@ impl DurationRule {
     /// Suggests the readings of a long-term value that is implausible as it is written. Below one
     /// hour, only 0 and whole minutes from ten upwards are plausible without a unit.
     fn suggest_other_readings(&self, text: &str, duration: Duration) -> Option<String> {
-        let quantity = Quantity::parse(text).filter(|_| self.is_long_term)?;
+        let quantity = NumberWithUnit::parse(text).filter(|_| self.is_long_term)?;
         let is_round = duration >= 10 * MINUTE && duration.as_secs().is_multiple_of(60);
         match quantity.unit {
             _ if duration.is_zero() => None,
@@ -149,12 +149,14 @@ impl DurationRule {
 
     /// Returns the error for a text that is not a duration, with its readings if it has any.
     fn explain_unreadable(&self, text: &str) -> ValueError {
-        let (kind, readings) = match Quantity::parse(text) {
-            Some(Quantity { number, unit: "", .. }) => (MissingUnit, self.suggest_units(number)),
-            Some(Quantity { number, unit: "M", .. }) => {
+        let (kind, readings) = match NumberWithUnit::parse(text) {
+            Some(NumberWithUnit { number, unit: "", .. }) => {
+                (MissingUnit, self.suggest_units(number))
+            }
+            Some(NumberWithUnit { number, unit: "M", .. }) => {
                 (Ambiguous, self.suggest_minutes_or_months(number))
             }
-            Some(Quantity { number, unit, .. }) if unit.starts_with(':') => {
+            Some(NumberWithUnit { number, unit, .. }) if unit.starts_with(':') => {
                 let rest = &unit[1..];
                 let readings = [
                     (format!("{number}h{rest}m"), "hours"),
@@ -214,7 +216,7 @@ pub fn parse_span(text: &str) -> Option<Span> {
 
 /// Parses a span such as `1.5d`. jiff allows fractions only of hours and smaller units.
 fn parse_fractional_span(text: &str) -> Option<Span> {
-    let quantity = Quantity::parse(text).filter(|quantity| quantity.number.contains('.'))?;
+    let quantity = NumberWithUnit::parse(text).filter(|quantity| quantity.number.contains('.'))?;
     let is_one_unit = !quantity.unit.contains(|c: char| c.is_ascii_digit());
     let unit: Span = format!("1{}", quantity.unit).parse().ok().filter(|_| is_one_unit)?;
 

@@ -9,7 +9,7 @@ mod outcome;
 
 use jobs::Schedule;
 
-use super::{Parsed, ValueResult, ValueWarning};
+use super::{ParsedValue, ValueResult, ValueWarning};
 use crate::plural::format_count;
 
 /// Schedules have a few words. The limit bounds the search for a similar one.
@@ -20,7 +20,9 @@ const MAX_SCHEDULE_BYTES: usize = 300;
 pub fn parse_schedule(text: &str) -> ValueResult<Schedule> {
     match text.parse() {
         Ok(Schedule::Calendar(_)) | Err(_) => {}
-        Ok(schedule) => return Ok(Parsed { value: schedule, warning: describe_capital_m(text) }),
+        Ok(schedule) => {
+            return Ok(ParsedValue { value: schedule, warning: describe_capital_m(text) });
+        }
     }
     if text.len() > MAX_SCHEDULE_BYTES {
         return Err(outcome::malformed());
@@ -33,7 +35,7 @@ pub fn parse_schedule(text: &str) -> ValueResult<Schedule> {
     } else {
         english::parse(text).or_else(|error| fields::parse_calendar(&words).unwrap_or(Err(error)))
     };
-    schedule.map(Parsed::without_warning)
+    schedule.map(ParsedValue::without_warning)
 }
 
 /// Returns a warning for `every 6M`, which means minutes although systemd's `M` is a month.
@@ -205,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_capital_m_means_minutes_and_causes_a_warning() {
-        let Parsed { value, warning } = parse_schedule("every 3M").unwrap();
+        let ParsedValue { value, warning } = parse_schedule("every 3M").unwrap();
         assert_eq!(value.to_string(), "every 3m");
         assert_eq!(warning.unwrap().fix, "write `every 3m` or `every 3 months`");
     }
@@ -220,7 +222,7 @@ mod tests {
 
         for text in pairs.flat_map(|pair| words.map(|third| format!("{pair} {third}"))) {
             match parse_schedule(&text) {
-                Ok(Parsed { value, .. }) => {
+                Ok(ParsedValue { value, .. }) => {
                     assert_eq!(value.to_string().parse(), Ok(value), "{text}")
                 }
                 Err(error) => {

@@ -1,9 +1,9 @@
-//! Sizes such as `1.5TiB`, and rates such as `10MiB/s`. Start with [`SizeRule`] and [`Rate`].
+//! Sizes such as `1.5TiB`, and rates such as `10MiB/s`. Start with [`SizeRule`] and [`TransferRate`].
 
 use serde::Serialize;
 
 use super::ValueErrorKind::{Ambiguous, Malformed, MissingUnit, OutOfRange};
-use super::{Parsed, Quantity, ValueError, ValueResult, ValueWarning, suggest};
+use super::{NumberWithUnit, ParsedValue, ValueError, ValueResult, ValueWarning, suggest};
 
 /// The smallest number without a unit that is accepted as bytes. A smaller one probably lacks its
 /// unit, such as `60` for `60GiB`.
@@ -69,7 +69,7 @@ impl SizeRule {
     /// programs use it for a power of 1024.
     pub fn parse(&self, text: &str) -> ValueResult<u64> {
         let malformed = || ValueError::new(Malformed("a size"), self.suggest_examples());
-        let quantity = Quantity::parse(text).ok_or_else(malformed)?;
+        let quantity = NumberWithUnit::parse(text).ok_or_else(malformed)?;
         let unit = match quantity.unit {
             "" if quantity.times(1) >= Some(MIN_UNITLESS_BYTES.into()) => SizeUnit::Bytes,
             "" => return Err(self.explain_missing_unit(quantity.number)),
@@ -80,17 +80,17 @@ impl SizeRule {
             .bytes_in_range(&quantity, unit)
             .ok_or_else(|| ValueError::new(OutOfRange, self.describe_range()))?;
         let warning = describe_decimal_unit(text, &quantity, unit, |binary| self.accepts(binary));
-        Ok(Parsed { value: bytes, warning })
+        Ok(ParsedValue { value: bytes, warning })
     }
 
-    fn bytes_in_range(&self, quantity: &Quantity<'_>, unit: SizeUnit) -> Option<u64> {
+    fn bytes_in_range(&self, quantity: &NumberWithUnit<'_>, unit: SizeUnit) -> Option<u64> {
         let bytes = quantity.times(unit.bytes())?.try_into().ok()?;
         (self.smallest..=self.largest).contains(&bytes).then_some(bytes)
     }
 
     /// Returns whether `text` has a unit and is in range.
     fn accepts(&self, text: &str) -> bool {
-        Quantity::parse(text)
+        NumberWithUnit::parse(text)
             .and_then(|quantity| self.bytes_in_range(&quantity, SizeUnit::parse(quantity.unit)?))
             .is_some()
     }
@@ -127,7 +127,7 @@ fn format_exact_size(bytes: u64) -> String {
 /// Returns a warning with both readings of a decimal unit, unless only the decimal one is accepted.
 fn describe_decimal_unit(
     text: &str,
-    quantity: &Quantity<'_>,
+    quantity: &NumberWithUnit<'_>,
     unit: SizeUnit,
     is_accepted: impl Fn(&str) -> bool,
 ) -> Option<ValueWarning> {
@@ -147,7 +147,7 @@ fn describe_decimal_unit(
 pub fn to_moosefs_spelling(text: &str) -> Option<String> {
     let size = text.trim_start_matches('-');
     let sign = if text.starts_with('-') { "-" } else { "" };
-    let Quantity { number, unit, .. } = Quantity::parse(size)?;
+    let NumberWithUnit { number, unit, .. } = NumberWithUnit::parse(size)?;
 
     let unit = match SizeUnit::parse(unit)? {
         SizeUnit::Bytes => "B".to_owned(),
@@ -161,14 +161,14 @@ pub fn to_moosefs_spelling(text: &str) -> Option<String> {
 /// A data rate that DRBD supports: whole KiB per second, up to 4 GiB.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
-pub struct Rate {
+pub struct TransferRate {
     /// The rate in DRBD's notation, such as `200M`.
     notation: String,
     #[serde(skip)]
     kib_per_second: u64,
 }
 
-impl Rate {
+impl TransferRate {
     pub fn from_mib(mib_per_second: u64) -> Self {
         Self { notation: format!("{mib_per_second}M"), kib_per_second: mib_per_second << 10 }
     }
@@ -181,7 +181,7 @@ impl Rate {
     /// its spelling, so that the configuration on the nodes stays the same.
     pub fn parse(text: &str) -> ValueResult<Self> {
         let malformed = || ValueError::new(Malformed("a rate"), RATE_EXAMPLES);
-        let quantity = Quantity::parse(text).ok_or_else(malformed)?;
+        let quantity = NumberWithUnit::parse(text).ok_or_else(malformed)?;
         let number = quantity.number;
         let (unit_name, is_in_bits) = split_rate_unit(quantity.unit);
 
@@ -218,7 +218,7 @@ impl Rate {
         let warning = describe_decimal_unit(text, &quantity, unit, |binary| {
             !is_in_bits && Self::parse(binary).is_ok()
         });
-        Ok(Parsed { value: Self { notation, kib_per_second }, warning })
+        Ok(ParsedValue { value: Self { notation, kib_per_second }, warning })
     }
 
     /// Returns an error that suggests those `readings` that are valid rates.
@@ -228,7 +228,7 @@ impl Rate {
     }
 }
 
-impl std::fmt::Display for Rate {
+impl std::fmt::Display for TransferRate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.notation)
     }
@@ -265,7 +265,7 @@ mod tests {
         ] {
             assert_eq!(
                 SizeRule::POSITIVE.parse(text),
-                Ok(Parsed::without_warning(bytes)),
+                Ok(ParsedValue::without_warning(bytes)),
                 "{text}"
             );
         }
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_decimal_unit_is_accepted_with_both_readings() {
-        let Parsed { value, warning } = SizeRule::POSITIVE.parse("500GB").unwrap();
+        let ParsedValue { value, warning } = SizeRule::POSITIVE.parse("500GB").unwrap();
         assert_eq!(value, 500_000_000_000);
         assert_eq!(
             warning.unwrap(),
@@ -302,13 +302,13 @@ mod tests {
             ("100 Mbps", "12207K"),
             ("2048k", "2048k"),
         ] {
-            assert_eq!(Rate::parse(text).unwrap().value.to_string(), notation, "{text}");
+            assert_eq!(TransferRate::parse(text).unwrap().value.to_string(), notation, "{text}");
         }
 
         for text in ["", "fast", "0M", "5G", "100B", "10M/h"] {
-            assert!(Rate::parse(text).is_err(), "{text}");
+            assert!(TransferRate::parse(text).is_err(), "{text}");
         }
-        assert_eq!(Rate::parse("100Mb/s").unwrap_err().hint, "write 100MiB or 100Mbit");
-        assert_eq!(Rate::parse("100").unwrap_err().hint, "write 100MiB or 100KiB");
+        assert_eq!(TransferRate::parse("100Mb/s").unwrap_err().hint, "write 100MiB or 100Mbit");
+        assert_eq!(TransferRate::parse("100").unwrap_err().hint, "write 100MiB or 100KiB");
     }
 }

@@ -191,9 +191,9 @@ pub fn is_stop_word(word: &str) -> bool {
 /// Applies [`PHRASE_REPLACEMENTS`] to a list of words in one pass.
 fn replace_phrases<'a>(mut words: &[&'a str]) -> Vec<&'a str> {
     /// The words of a phrase, and its replacement.
-    type Phrase = (Vec<&'static str>, &'static str);
-    static BY_FIRST_WORD: LazyLock<HashMap<&str, Vec<Phrase>>> = LazyLock::new(|| {
-        let mut phrases = HashMap::<&str, Vec<Phrase>>::default();
+    type PhraseReplacement = (Vec<&'static str>, &'static str);
+    static BY_FIRST_WORD: LazyLock<HashMap<&str, Vec<PhraseReplacement>>> = LazyLock::new(|| {
+        let mut phrases = HashMap::<&str, Vec<PhraseReplacement>>::default();
         for (phrase, replacement) in PHRASE_REPLACEMENTS {
             let words: Vec<&str> = phrase.split(' ').collect();
             phrases.entry(words[0]).or_default().push((words, replacement));

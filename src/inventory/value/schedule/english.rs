@@ -16,23 +16,23 @@ use crate::plural::format_count;
 
 const FILLER_WORDS: [&str; 13] =
     ["a", "an", "and", "at", "day", "each", "every", "of", "on", "once", "per", "starting", "the"];
-const PERIOD_WORDS: [(&str, Period); 16] = [
-    ("minute", Period::Interval(MINUTE)),
-    ("minutely", Period::Interval(MINUTE)),
-    ("hour", Period::Interval(HOUR)),
-    ("hourly", Period::Interval(HOUR)),
-    ("daily", Period::Day),
-    ("night", Period::Night),
-    ("nightly", Period::Night),
-    ("week", Period::Week),
-    ("weekly", Period::Week),
-    ("month", Period::Months(1)),
-    ("monthly", Period::Months(1)),
-    ("quarterly", Period::Months(3)),
-    ("semiannually", Period::Months(6)),
-    ("year", Period::Months(12)),
-    ("yearly", Period::Months(12)),
-    ("annually", Period::Months(12)),
+const PERIOD_WORDS: [(&str, RepeatPeriod); 16] = [
+    ("minute", RepeatPeriod::Interval(MINUTE)),
+    ("minutely", RepeatPeriod::Interval(MINUTE)),
+    ("hour", RepeatPeriod::Interval(HOUR)),
+    ("hourly", RepeatPeriod::Interval(HOUR)),
+    ("daily", RepeatPeriod::Day),
+    ("night", RepeatPeriod::Night),
+    ("nightly", RepeatPeriod::Night),
+    ("week", RepeatPeriod::Week),
+    ("weekly", RepeatPeriod::Week),
+    ("month", RepeatPeriod::Months(1)),
+    ("monthly", RepeatPeriod::Months(1)),
+    ("quarterly", RepeatPeriod::Months(3)),
+    ("semiannually", RepeatPeriod::Months(6)),
+    ("year", RepeatPeriod::Months(12)),
+    ("yearly", RepeatPeriod::Months(12)),
+    ("annually", RepeatPeriod::Months(12)),
 ];
 const ORDINAL_WORDS: [(&str, u8); 5] =
     [("first", 1), ("second", 2), ("third", 3), ("fourth", 4), ("last", 31)];
@@ -62,7 +62,7 @@ const MAX_DURATION_WORDS: usize = 4;
 
 /// How often a schedule repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Period {
+enum RepeatPeriod {
     /// A number of seconds that divides a day.
     Interval(i64),
     Day,
@@ -75,9 +75,9 @@ enum Period {
 
 /// The meaning of one or more words.
 #[derive(Debug, Clone, Copy)]
-enum Term {
+enum ScheduleTerm {
     Filler,
-    Period(Period),
+    RepeatPeriod(RepeatPeriod),
     Twice,
     /// A time of day in seconds.
     Time(i64),
@@ -163,7 +163,7 @@ fn split_words(text: &str) -> Vec<String> {
 }
 
 fn read_schedule(words: &[String]) -> Result<Schedule, TermError> {
-    let mut phrase = Phrase::default();
+    let mut phrase = SchedulePhrase::default();
     let mut index = 0;
     while index < words.len() {
         let (term, length) = read_term(words, index)?;
@@ -173,13 +173,13 @@ fn read_schedule(words: &[String]) -> Result<Schedule, TermError> {
 
     // `day` is a period only in `every day`, and not in `first day of the month`.
     if words.iter().any(|word| word == "day") && phrase.ordinals.is_empty() {
-        phrase.period.get_or_insert(Period::Day);
+        phrase.period.get_or_insert(RepeatPeriod::Day);
     }
     phrase.into_schedule().map_err(TermError::Invalid)
 }
 
 /// Reads the term that begins at `index`, and returns it with its number of words.
-fn read_term(words: &[String], index: usize) -> Result<(Term, usize), TermError> {
+fn read_term(words: &[String], index: usize) -> Result<(ScheduleTerm, usize), TermError> {
     if let Some(term) = read_word(&words[index]) {
         return Ok((term, 1));
     }
@@ -187,36 +187,40 @@ fn read_term(words: &[String], index: usize) -> Result<(Term, usize), TermError>
     for length in (1..=MAX_DURATION_WORDS.min(words.len() - index)).rev() {
         let candidate = words[index..index + length].join(" ");
         if let Some(period) = read_period(&candidate).filter(|_| !candidate.contains(':')) {
-            return Ok((Term::Period(period.map_err(TermError::Invalid)?), length));
+            return Ok((ScheduleTerm::RepeatPeriod(period.map_err(TermError::Invalid)?), length));
         }
     }
     Ok((read_number(words, index)?, 1))
 }
 
 /// Reads a word whose meaning does not depend on its neighbours.
-fn read_word(word: &str) -> Option<Term> {
+fn read_word(word: &str) -> Option<ScheduleTerm> {
     if let Some((_, period)) = PERIOD_WORDS.iter().find(|(name, _)| *name == word) {
-        return Some(Term::Period(*period));
+        return Some(ScheduleTerm::RepeatPeriod(*period));
     }
     if let Some(time) = parse_clock_time(word).filter(|time| time.second() == 0) {
-        return Some(Term::Time(i64::from(time.hour()) * HOUR + i64::from(time.minute()) * MINUTE));
+        return Some(ScheduleTerm::Time(
+            i64::from(time.hour()) * HOUR + i64::from(time.minute()) * MINUTE,
+        ));
     }
     if let Some(time) = parse_clock_time(&format!("0{word}")).filter(|_| word.len() == ":00".len())
     {
-        return word.starts_with(':').then(|| Term::PastTheHour(i64::from(time.minute()) * MINUTE));
+        return word
+            .starts_with(':')
+            .then(|| ScheduleTerm::PastTheHour(i64::from(time.minute()) * MINUTE));
     }
 
     match word.strip_suffix('s').unwrap_or(word) {
-        _ if FILLER_WORDS.contains(&word) => Some(Term::Filler),
-        "twice" => Some(Term::Twice),
-        "weekday" | "workday" => Some(Term::Weekdays((0..5).collect())),
-        "weekend" => Some(Term::Weekdays((5..7).collect())),
-        singular => parse_weekday_names(singular).map(Term::Weekdays),
+        _ if FILLER_WORDS.contains(&word) => Some(ScheduleTerm::Filler),
+        "twice" => Some(ScheduleTerm::Twice),
+        "weekday" | "workday" => Some(ScheduleTerm::Weekdays((0..5).collect())),
+        "weekend" => Some(ScheduleTerm::Weekdays((5..7).collect())),
+        singular => parse_weekday_names(singular).map(ScheduleTerm::Weekdays),
     }
 }
 
 /// Reads a duration as a period. Returns `None` if the text is not a duration.
-fn read_period(text: &str) -> Option<Result<Period, ValueError>> {
+fn read_period(text: &str) -> Option<Result<RepeatPeriod, ValueError>> {
     let span = parse_span(text)?;
     let length = parse_duration(text)?;
     let seconds = i64::try_from(length.as_secs()).ok().filter(|_| length.subsec_nanos() == 0)?;
@@ -225,11 +229,11 @@ fn read_period(text: &str) -> Option<Result<Period, ValueError>> {
 
     Some(match seconds {
         _ if has_only_months && matches!(months, 1..=4 | 6 | 12) => {
-            Ok(Period::Months(months.try_into().ok()?))
+            Ok(RepeatPeriod::Months(months.try_into().ok()?))
         }
-        WEEK => Ok(Period::Week),
-        DAY if span.get_days() == 1 => Ok(Period::Day),
-        1.. if seconds % MINUTE == 0 && DAY % seconds == 0 => Ok(Period::Interval(seconds)),
+        WEEK => Ok(RepeatPeriod::Week),
+        DAY if span.get_days() == 1 => Ok(RepeatPeriod::Day),
+        1.. if seconds % MINUTE == 0 && DAY % seconds == 0 => Ok(RepeatPeriod::Interval(seconds)),
         _ => Err(nearest_is(
             "an interval is a week, or whole minutes that divide a day, or months that divide a \
              year",
@@ -247,7 +251,7 @@ fn neighbours_of(interval: &str) -> impl Iterator<Item = &'static str> + use<> {
 }
 
 /// Reads a number or an ordinal, whose meaning depends on the words around it.
-fn read_number(words: &[String], index: usize) -> Result<Term, TermError> {
+fn read_number(words: &[String], index: usize) -> Result<ScheduleTerm, TermError> {
     let word = words[index].as_str();
     let previous = index.checked_sub(1).map_or("", |previous| words[previous].as_str());
     let (number, suffix) = match ORDINAL_WORDS.iter().find(|(name, _)| *name == word) {
@@ -260,21 +264,24 @@ fn read_number(words: &[String], index: usize) -> Result<Term, TermError> {
     };
 
     // `every second day` and `every 2nd month` are intervals, and not days of the month.
-    let names_months =
-        |word: &String| matches!(read_word(word), Some(Term::Period(Period::Months(_))));
+    let names_months = |word: &String| {
+        matches!(read_word(word), Some(ScheduleTerm::RepeatPeriod(RepeatPeriod::Months(_))))
+    };
     let counts_months = words.get(index + 1).is_some_and(names_months);
     let is_in_month = words.iter().any(names_months) && !counts_months;
     let follows_the = words[..index].iter().any(|word| word == "the");
 
-    let follows_day =
-        matches!(read_word(previous), Some(Term::Period(Period::Day) | Term::Weekdays(_)));
+    let follows_day = matches!(
+        read_word(previous),
+        Some(ScheduleTerm::RepeatPeriod(RepeatPeriod::Day) | ScheduleTerm::Weekdays(_))
+    );
     let is_hour = previous == "at" || (follows_day && !is_in_month);
 
     match (suffix, number) {
         ("", 1..=12) if is_hour => {
             Err(TermError::AmbiguousWord(index, [format!("{number}am"), format!("{number}pm")]))
         }
-        ("", 0..=23) if is_hour => Ok(Term::Time(i64::from(number) * HOUR)),
+        ("", 0..=23) if is_hour => Ok(ScheduleTerm::Time(i64::from(number) * HOUR)),
         ("", 1..) if matches!(previous, "" | "every") && index + 1 == words.len() => {
             Err(TermError::Invalid(suggest_intervals([format!("{number}m"), format!("{number}h")])))
         }
@@ -282,9 +289,9 @@ fn read_number(words: &[String], index: usize) -> Result<Term, TermError> {
             format!("{number}m"),
             format_count(number, "month"),
         ]))),
-        ("", 1..=31) if is_in_month && !is_hour => Ok(Term::Ordinal(number)),
+        ("", 1..=31) if is_in_month && !is_hour => Ok(ScheduleTerm::Ordinal(number)),
         ("st" | "nd" | "rd" | "th", 1..=31) if is_in_month || (follows_the && !counts_months) => {
-            Ok(Term::Ordinal(number))
+            Ok(ScheduleTerm::Ordinal(number))
         }
         _ => Err(TermError::UnknownWord(index)),
     }
@@ -292,8 +299,8 @@ fn read_number(words: &[String], index: usize) -> Result<Term, TermError> {
 
 /// Everything that the terms of a text say.
 #[derive(Default)]
-struct Phrase {
-    period: Option<Period>,
+struct SchedulePhrase {
+    period: Option<RepeatPeriod>,
     is_twice: bool,
     times: Vec<i64>,
     past_the_hour: Option<i64>,
@@ -301,22 +308,24 @@ struct Phrase {
     ordinals: Vec<u8>,
 }
 
-impl Phrase {
+impl SchedulePhrase {
     /// Adds a term. Returns `None` if it contradicts an earlier one.
-    fn add(&mut self, term: Term) -> Option<()> {
+    fn add(&mut self, term: ScheduleTerm) -> Option<()> {
         match term {
-            Term::Filler => {}
-            Term::Period(period) if self.period.is_none() => self.period = Some(period),
-            Term::Twice => self.is_twice = true,
-            Term::Time(time) => self.times.push(time),
-            Term::PastTheHour(time) if self.past_the_hour.is_none() => {
+            ScheduleTerm::Filler => {}
+            ScheduleTerm::RepeatPeriod(period) if self.period.is_none() => {
+                self.period = Some(period)
+            }
+            ScheduleTerm::Twice => self.is_twice = true,
+            ScheduleTerm::Time(time) => self.times.push(time),
+            ScheduleTerm::PastTheHour(time) if self.past_the_hour.is_none() => {
                 self.past_the_hour = Some(time);
             }
-            Term::Weekdays(days) => {
+            ScheduleTerm::Weekdays(days) => {
                 self.weekdays = self.weekdays.iter().chain(days.iter()).collect()
             }
-            Term::Ordinal(number) => self.ordinals.push(number),
-            Term::Period(_) | Term::PastTheHour(_) => return None,
+            ScheduleTerm::Ordinal(number) => self.ordinals.push(number),
+            ScheduleTerm::RepeatPeriod(_) | ScheduleTerm::PastTheHour(_) => return None,
         }
         Some(())
     }
@@ -327,14 +336,16 @@ impl Phrase {
         let has_own_start = !self.times.is_empty() || self.past_the_hour.is_some();
 
         let times = match (period, &self.times[..], self.past_the_hour) {
-            (Period::Interval(interval), ..) if !has_own_start && dates == Calendar::ALWAYS => {
+            (RepeatPeriod::Interval(interval), ..)
+                if !has_own_start && dates == Calendar::ALWAYS =>
+            {
                 return Ok(Schedule::Every { interval });
             }
-            (Period::Interval(interval), &[], start) => {
+            (RepeatPeriod::Interval(interval), &[], start) => {
                 repeat_daily(start.unwrap_or(DEFAULT_MINUTE), interval)
             }
-            (Period::Interval(interval), &[start], None) => repeat_daily(start, interval),
-            (Period::Interval(_), ..) | (_, _, Some(_)) => return Err(malformed()),
+            (RepeatPeriod::Interval(interval), &[start], None) => repeat_daily(start, interval),
+            (RepeatPeriod::Interval(_), ..) | (_, _, Some(_)) => return Err(malformed()),
             (_, [], None) => vec![DEFAULT_TIME],
             (_, times, None) => times.to_vec(),
         };
@@ -347,22 +358,24 @@ impl Phrase {
     }
 
     /// Returns the period, which the other terms may imply.
-    fn effective_period(&self) -> Option<Period> {
+    fn effective_period(&self) -> Option<RepeatPeriod> {
         match (self.period, self.is_twice) {
-            (Some(Period::Day), true) if self.times.len() == 2 => Some(Period::Day),
-            (Some(Period::Day), true) => Some(Period::Interval(DAY / 2)),
-            (Some(Period::Interval(HOUR)), true) => Some(Period::Interval(HOUR / 2)),
+            (Some(RepeatPeriod::Day), true) if self.times.len() == 2 => Some(RepeatPeriod::Day),
+            (Some(RepeatPeriod::Day), true) => Some(RepeatPeriod::Interval(DAY / 2)),
+            (Some(RepeatPeriod::Interval(HOUR)), true) => Some(RepeatPeriod::Interval(HOUR / 2)),
             (_, true) => None,
             (Some(period), false) => Some(period),
-            (None, _) if !self.ordinals.is_empty() => Some(Period::Months(1)),
-            (None, _) if !self.weekdays.is_empty() || !self.times.is_empty() => Some(Period::Day),
+            (None, _) if !self.ordinals.is_empty() => Some(RepeatPeriod::Months(1)),
+            (None, _) if !self.weekdays.is_empty() || !self.times.is_empty() => {
+                Some(RepeatPeriod::Day)
+            }
             (None, _) => None,
         }
     }
 
     /// Returns a calendar with every minute of the scheduled days. Returns `None` if the terms do
     /// not fit the period.
-    fn dates(&self, period: Period) -> Option<Calendar> {
+    fn dates(&self, period: RepeatPeriod) -> Option<Calendar> {
         let has_weekdays = !self.weekdays.is_empty();
         let mut calendar = Calendar::ALWAYS;
         if has_weekdays {
@@ -370,13 +383,13 @@ impl Phrase {
         }
 
         match period {
-            Period::Months(step) => {
+            RepeatPeriod::Months(step) => {
                 calendar.months = (1..=12).step_by(step.into()).collect();
                 calendar.days = self.days_of_month()?;
             }
             _ if !self.ordinals.is_empty() => return None,
-            Period::Night if has_weekdays => return None,
-            Period::Week if !has_weekdays => calendar.weekdays = only(DEFAULT_WEEKDAY),
+            RepeatPeriod::Night if has_weekdays => return None,
+            RepeatPeriod::Week if !has_weekdays => calendar.weekdays = only(DEFAULT_WEEKDAY),
             _ => {}
         }
         Some(calendar)

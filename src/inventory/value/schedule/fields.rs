@@ -21,7 +21,7 @@ const MONTH_NAMES: [&str; 12] =
 
 /// One field of a schedule.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Field {
+enum ScheduleField {
     Minute,
     Hour,
     Day,
@@ -30,7 +30,7 @@ enum Field {
     Weekday,
 }
 
-impl Field {
+impl ScheduleField {
     fn range(self) -> RangeInclusive<u8> {
         match self {
             Self::Minute => 0..=59,
@@ -83,7 +83,7 @@ impl Field {
 
 /// Parses names of weekdays, such as `mon..fri` or `sat,sun`.
 pub fn parse_weekday_names(text: &str) -> Option<NumberSet> {
-    Field::Weekday.parse(text).filter(|_| text.starts_with(char::is_alphabetic))
+    ScheduleField::Weekday.parse(text).filter(|_| text.starts_with(char::is_alphabetic))
 }
 
 /// Returns whether the words are meant as the fields of a crontab line.
@@ -104,7 +104,9 @@ pub fn parse_cron(words: &[&str]) -> ScheduleResult {
 
     match rest.first() {
         // Programs disagree on whether a sixth field is the second or the year.
-        Some(word) if word.parse::<u16>().is_ok() || Field::Weekday.parse(word).is_some() => {
+        Some(word)
+            if word.parse::<u16>().is_ok() || ScheduleField::Weekday.parse(word).is_some() =>
+        {
             return Err(malformed());
         }
         Some(_) => return Err(nearest_is("leave out the command", [simplify(calendar)?])),
@@ -123,11 +125,11 @@ pub fn parse_cron(words: &[&str]) -> ScheduleResult {
 
 fn read_cron_fields([minutes, hours, days, months, weekdays]: &[&str; 5]) -> Option<Calendar> {
     Some(Calendar {
-        minutes: Field::Minute.parse(minutes)?,
-        hours: Field::Hour.parse(hours)?,
-        days: Field::Day.parse(days)?,
-        months: Field::Month.parse(months)?,
-        weekdays: Field::Weekday.parse(weekdays)?,
+        minutes: ScheduleField::Minute.parse(minutes)?,
+        hours: ScheduleField::Hour.parse(hours)?,
+        days: ScheduleField::Day.parse(days)?,
+        months: ScheduleField::Month.parse(months)?,
+        weekdays: ScheduleField::Weekday.parse(weekdays)?,
     })
 }
 
@@ -153,10 +155,10 @@ pub fn parse_calendar(words: &[&str]) -> Option<ScheduleResult> {
 
     let schedule = simplify(Calendar {
         weekdays: weekdays.map_or(Some(Calendar::ALWAYS.weekdays), parse_weekday_names)?,
-        months: Field::Month.parse(months)?,
-        days: Field::Day.parse(days)?,
-        hours: Field::Hour.parse(hours).filter(|_| !hours.contains('-'))?,
-        minutes: Field::Minute.parse(minutes).filter(|_| !minutes.contains('-'))?,
+        months: ScheduleField::Month.parse(months)?,
+        days: ScheduleField::Day.parse(days)?,
+        hours: ScheduleField::Hour.parse(hours).filter(|_| !hours.contains('-'))?,
+        minutes: ScheduleField::Minute.parse(minutes).filter(|_| !minutes.contains('-'))?,
     });
     if words.next().is_some() || seconds.parse() != Ok(0_u8) {
         let reason = "jobs start on whole minutes of the node's local time";
