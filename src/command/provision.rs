@@ -593,6 +593,25 @@ mod tests {
     }
 
     #[test]
+    fn plan_notes_a_replaced_export_password_that_no_client_of_the_inventory_uses() {
+        let mut world = StepFixture::new();
+        world.cluster.exports[0].password = Some(crate::inventory::secret::Secret::new("rotated"));
+        world.plan_and_apply("node1", step_planner("exports"));
+        world.cluster.exports[0].password = Some(crate::inventory::secret::Secret::new("leaked"));
+
+        let scope = PlanScope::for_stages(&["master-config"]);
+        let job = PlaybookJob::new(
+            "provision",
+            &world.cluster,
+            scope,
+            RunOptions::default(),
+            world.state,
+        );
+        let note = secret_replacement_warning(&world.cluster, &job.unwrap().plan).unwrap();
+        assert!(note.starts_with("the secrets on node1 differ"), "{note}");
+    }
+
+    #[test]
     fn plan_notes_masters_of_another_cluster() {
         let mut world = StepFixture::new();
         for (node, name) in [("node1", "master-config"), ("node3", "chunkserver-config")] {

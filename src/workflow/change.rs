@@ -13,7 +13,7 @@ use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::high_availability::{
     KEEPALIVED_CONF, WITNESS_CONF, drbd_resource_file,
 };
-use crate::inventory::layout::moosefs::{MASTER_CFG, MOUNTS_DIR};
+use crate::inventory::layout::moosefs::{EXPORTS_CFG, MASTER_CFG, MOUNTS_DIR};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::{ClusterPlan, HostPlan};
 use crate::plural::format_count;
@@ -21,6 +21,7 @@ use crate::report;
 use crate::step::config::file::ManagedFile;
 use crate::step::ha_agent::installation;
 use crate::step::lifecycle::removal;
+use crate::step::moosefs::exports::replaces_export_password;
 use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
@@ -270,6 +271,10 @@ pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Opti
     };
     let replaces_secret = |write: &ManagedFile| {
         let Some(before) = write.previous_content.as_deref() else { return false };
+        if write.path == EXPORTS_CFG {
+            return before.contains(SIGNATURE) && replaces_export_password(before, &write.content);
+        }
+
         let has_new_secret =
             || write.secrets.iter().any(|secret| !before.contains(secret.expose()));
         is_relevant(&write.path) && has_managed_secret(before) && has_new_secret()

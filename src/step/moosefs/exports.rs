@@ -4,7 +4,7 @@
 //! An inventory never has an empty list of exports, which would revoke every client's access at the
 //! next reload.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -178,6 +178,22 @@ pub fn old_passwords_notice(cluster: &Cluster, state: &ClusterState) -> Option<S
     })
 }
 
+/// Returns whether `after` gives an export another password than it has in `before`. Both are the
+/// content of `mfsexports.cfg`. A new export, or an export's first password, does not count.
+pub fn replaces_export_password(before: &str, after: &str) -> bool {
+    let mut known_passwords: BTreeMap<(String, String), Vec<Secret>> = BTreeMap::new();
+    for export in before.lines().filter_map(parse_export_line) {
+        if let Some(password) = export.password {
+            known_passwords.entry((export.network, export.path)).or_default().push(password);
+        }
+    }
+
+    after.lines().filter_map(parse_export_line).any(|export| {
+        let known = known_passwords.get(&(export.network, export.path));
+        known.zip(export.password).is_some_and(|(known, password)| !known.contains(&password))
+    })
+}
+
 /// Parses a line of `mfsexports.cfg`. Returns `None` if it does not have three fields, or if its
 /// password is a digest or cannot be written back.
 fn parse_export_line(line: &str) -> Option<ExportRule> {
@@ -255,6 +271,19 @@ mod tests {
         let mut world = StepFixture::new();
         world.add_process("node1", "mfsmaster");
         world
+    }
+
+    #[test]
+    fn only_another_password_for_an_existing_export_is_a_replacement() {
+        let before = "* /a rw,password=new\n* /a rw,password=in-use\n* /open rw\n";
+        for (after, expected) in [
+            ("* /a rw,password=leaked\n", true),
+            ("* /a ro,password=new\n", false),
+            ("* /a rw,password=new\n* /b rw,password=other\n", false),
+            ("* /open rw,password=first\n", false),
+        ] {
+            assert_eq!(replaces_export_password(before, after), expected, "{after}");
+        }
     }
 
     #[test]
