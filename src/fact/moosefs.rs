@@ -25,7 +25,7 @@ const NAME: &str = "moosefs";
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MooseFsFacts {
     /// Running processes of MooseFS, and keepalived. A warm mfsmaster is listed only after its
-    /// promotion.
+    /// promotion, and that of a restore never.
     pub processes: Vec<DaemonProcess>,
     /// The processes that run outside their systemd units, by process id.
     pub stray_daemons: BTreeMap<u32, StrayDaemon>,

@@ -47,7 +47,7 @@ pub fn parse_moosefs_facts(
         facts.masters.entry(port).or_default().insert(address);
     }
 
-    facts.processes.retain(|process| !stray::is_in_warm_unit(lines("outside"), process.pid));
+    facts.processes.retain(|process| !stray::works_on_a_copy(lines("outside"), process.pid));
     facts.stray_daemons = stray::parse_stray_daemons(cluster, lines("outside"), &facts.processes)?;
     facts.unreadable = lines("unreadable").iter().map(|path| (*path).to_owned()).collect();
     facts.chunkserver_binary_replaced = !lines("replaced").is_empty();

@@ -50,15 +50,17 @@ pub fn stray_daemon_script() -> String {
     )
 }
 
-/// Returns whether the output of [`stray_daemon_script`] places the process `pid` in the unit of
-/// the warm standby.
-pub fn is_in_warm_unit(lines: &[&str], pid: u32) -> bool {
+/// Returns whether the output of [`stray_daemon_script`] shows that the process `pid` only loads a
+/// copy of the metadata, and serves nobody. That is true of the warm standby, and of the mfsmaster
+/// that replays changelogs for a restore or its rehearsal.
+pub fn works_on_a_copy(lines: &[&str], pid: u32) -> bool {
+    let restore_config = format!(" -c {}/", moosefs_layout::RESTORE_DIR);
     lines.iter().any(|line| {
-        let mut fields = line.split('|');
-        fields.next().is_some_and(|first| first.parse() == Ok(pid))
-            && fields.next().is_some_and(|cgroup| {
-                cgroup.split(['/', ' ']).any(|name| name == ha_layout::WARM_UNIT)
-            })
+        let [line_pid, cgroup, _, command] = line.splitn(4, '|').collect::<Vec<_>>()[..] else {
+            return false;
+        };
+        let is_warm = cgroup.split(['/', ' ']).any(|name| name == ha_layout::WARM_UNIT);
+        line_pid.parse() == Ok(pid) && (is_warm || command.contains(&restore_config))
     })
 }
 
@@ -326,6 +328,25 @@ mod tests {
                 "{unit}"
             );
         }
+    }
+
+    #[test]
+    fn the_mfsmaster_of_a_test_restore_does_not_count_as_running() {
+        let cluster = crate::step::testing::reference_cluster();
+        let is_running = |command: &str| {
+            let output = format!(
+                "== kernel\n7 (mfsmaster) S 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5000 0\n\
+                 == outside\n7|/system.slice/run-r1.scope|7|{command}\n"
+            );
+            crate::fact::moosefs::parse_moosefs_facts(&cluster, &cluster.nodes[0], &output)
+                .unwrap()
+                .is_running("mfsmaster")
+        };
+
+        let config = "/var/lib/mfsctl-restore/rehearsal-conversion/scratch.cfg";
+        assert!(!is_running(&format!("mfsmaster -n -c {config} restore ")));
+        assert!(!is_running(&format!("mfsmaster -n -f -a -c {config} start ")));
+        assert!(is_running("mfsmaster -c /etc/mfs/mfsmaster.cfg restore "));
     }
 
     #[test]
