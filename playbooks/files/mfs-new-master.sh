@@ -9,6 +9,7 @@
 #   stage FILE VERSION  begins the staged metadata with a metadata file of this version
 #   append SHA256       appends the uploaded changes, and prints the id of the next change
 #   install VERSION     moves the staged metadata to DATA_PATH if it has reached this version
+#   complete            completes an interrupted `install`
 #   served              records that the pair has served
 #   withdraw VIP        stops and disables this master, and removes the installed metadata;
 #                       if the pair has served, it prints `served` and keeps it running instead
@@ -54,11 +55,26 @@ install_metadata() {
 	[ "$(recall next)" = "$1" ] || fail "the old master has saved version $1, but its changelogs reach $(recall next)"
 
 	remember phase new-installed
+	move_into_place
+}
+
+move_into_place() {
 	{ mkdir -p "${data%/*}" && mv -T "$staging" "$data"; } || fail "$staging cannot be moved to $data"
 
 	# XFS writes its log in order, so this makes the rename durable too.
 	{ touch "$data/changelog.0.mfs" && flush "$data/changelog.0.mfs"; } || exit
 }
+
+# A power cut can keep the phase `new-installed`, but lose the rename that follows it.
+complete_install() {
+	# The HA agent is enabled only after a complete installation, and then owns the volume.
+	if systemctl -q is-enabled mfs-ha.service 2>/dev/null || systemctl -q is-active mfs-ha.service; then return; fi
+
+	mount_volume || fail "$mount_point cannot be mounted"
+	has_entries "$data" || move_into_place
+}
+
+mount_volume() { drbdadm adjust "$resource" && open_volume "$resource" "$device" "$mount_point"; }
 
 # Succeeds if mfsmaster has changed the installed metadata. It logs each change before it
 # acknowledges it. Released chunk locks do not count, because the HA agent adds those before a start.
@@ -93,8 +109,7 @@ withdraw() {
 	drop_address "$1"
 	[ "$phase" = new-installed ] || return 0
 
-	{ drbdadm adjust "$resource" && open_volume "$resource" "$device" "$mount_point"; } ||
-		fail "$mount_point cannot be mounted, so it is not known whether the pair has served"
+	mount_volume || fail "$mount_point cannot be mounted, so it is not known whether the pair has served"
 	if has_served; then
 		systemctl -q enable --now keepalived.service mfs-ha.service mfs-ha-agent.service
 		echo served
@@ -102,8 +117,7 @@ withdraw() {
 	fi
 
 	# Renaming is atomic, so no later start can find a part of the metadata.
-	rm -rf "$staging"
-	! path_is -e "$data" || mv -T "$data" "$staging" || fail "$data cannot be renamed"
+	! has_entries "$data" || { rm -rf "$staging" && mv -T "$data" "$staging"; } || fail "$data cannot be renamed"
 	rm -rf "$mount_point/.mfs-ha" /run/mfs-ha
 	sync
 	remember phase new-prepared
@@ -115,6 +129,7 @@ take_lock
 case $word in
 begin | stage | append | withdraw) "$word" "$@" ;;
 install) install_metadata "$@" ;;
+complete) complete_install ;;
 served) remember phase new-served ;;
 *) fail "unknown command: $word" ;;
 esac

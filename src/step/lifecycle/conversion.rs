@@ -230,3 +230,32 @@ fn plan_remove_ha_script(
 
     StepOutcome::Actions(vec![make_action(script_command(REMOVE_HA_SCRIPT, &arguments), directory)])
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fact::testing::{FakeNodeDir, run_shell};
+
+    /// Runs the command `complete` on a volume with these files, and returns the metadata that
+    /// mfsmaster would find. `systemctl` exits with `unit_status`.
+    fn complete_installation(files: &[(&str, &str)], unit_status: u8) -> Option<String> {
+        let volume = FakeNodeDir::with_files(files);
+        let (mount_point, data) = (volume.path_of(""), volume.path_of("mfs"));
+        run_shell(&format!(
+            "systemctl() {{ return {unit_status}; }}; drbdadm() {{ :; }}; mountpoint() {{ :; }}\n\
+             set -- mfs /dev/drbd0 {mount_point} {data} complete\n{}",
+            NEW_MASTER_SCRIPT.replace("/run/lock/", &mount_point)
+        ));
+        std::fs::read_to_string(volume.path_of("mfs/metadata.mfs.back")).ok()
+    }
+
+    #[test]
+    fn a_rename_that_a_power_cut_has_lost_is_repeated() {
+        let staged = (".mfsctl-conversion/metadata.mfs.back", "staged");
+        let installed = ("mfs/metadata.mfs.back", "installed");
+
+        assert_eq!(complete_installation(&[staged], 1).as_deref(), Some("staged"));
+        assert_eq!(complete_installation(&[staged, installed], 1).as_deref(), Some("installed"));
+        assert_eq!(complete_installation(&[staged], 0), None, "the HA agent owns the volume");
+    }
+}

@@ -55,7 +55,11 @@ impl ConversionRun<'_, '_> {
         state: ClusterState,
     ) -> Result<()> {
         let plan = self.plan_start(state, self.run_options(None))?;
-        self.start_first_master(first, &plan)
+        let cluster = self.operation.cluster;
+        let complete = new_master_action(cluster, "install the metadata", &["complete"]);
+
+        capture_output(self.operation, first, &complete)
+            .and_then(|_| self.start_first_master(first, &plan))
             .map_err(|failure| self.recover_from_failed_cutover(old, failure))
     }
 
