@@ -76,11 +76,13 @@ pub const GROUPS: &[ScenarioGroup] = &[
         .variant("trixie")
         .timed(),
     ScenarioGroup::new("convert-killed", inventory!("convert"), &[convert::faults::KILL_SCENARIOS]),
+    // No master serves while the machines boot, and mfsmount gives up after about two minutes.
     ScenarioGroup::new(
         "convert-power-cuts",
         inventory!("convert"),
         &[convert::faults::POWER_CUT_SCENARIOS],
-    ),
+    )
+    .timed(),
     ScenarioGroup::new(
         "convert-new-machines",
         inventory!("convert"),

@@ -24,7 +24,11 @@ pub fn start(w: &LabWorld) {
 pub fn wait_for_commits(w: &LabWorld) {
     for client in CLIENTS {
         let needed = count_commits(w, client) + 2;
-        w.wait_until(client, &format!("[ $(wc -l </root/ledger/committed) -ge {needed} ]"), 400);
+        let problems = "cat /root/ledger/output /root/ledger/errors 2>/dev/null";
+        let has_committed = format!("[ $(wc -l </root/ledger/committed) -ge {needed} ]");
+
+        w.wait_until(client, &format!("{has_committed} || {problems} | grep -q ."), 400);
+        assert_eq!(w.try_sh(client, problems, 60).1, "", "the writer on {client} saw an error");
     }
 }
 
