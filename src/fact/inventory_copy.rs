@@ -9,7 +9,7 @@ pub const NAME: &str = "inventory-copy";
 
 /// Builds the probe that prints the SHA-256 checksum of the copy at `path`.
 pub fn inventory_copy_probe(path: &str) -> ShellProbe {
-    let script = format!("sha256sum 2>/dev/null <{}", shell_quote(path));
+    let script = format!("file={}\nsha256sum 2>/dev/null <\"$file\"", shell_quote(path));
     ShellProbe { name: NAME.to_owned(), script }
 }
 
