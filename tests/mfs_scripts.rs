@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+const MOUNT_SCRIPTS: &[&str] = &["mfs-mounted.sh", "mfs-reconnects.sh", "mfs-mount.sh"];
+const TENANT_SCRIPTS: &[&str] = &["mfs-reconnects.sh", "mfs-tenants.sh"];
 const SAVED_METADATA: &str = "MFSM 2.0 some metadata [MFS EOF MARKER]";
 
 /// A stub of mfsmaster that handles its files like the real one, and kills the calling script at
@@ -292,9 +294,7 @@ fn a_mount_that_systemd_wrongly_considers_mounted_is_started_again() {
          : >\"$STATE/asked\"\n",
     );
 
-    let script = ["mounted", "mount"]
-        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
-        .concat();
+    let script = join_scripts(MOUNT_SCRIPTS);
     let script = script.replace("[ ! -d /run/systemd/system ]", "false");
     let output = node
         .command("sh")
@@ -388,7 +388,7 @@ fn a_refused_mount_names_the_setting_at_once_and_is_removed() {
         let log_line = format!("echo 'cl mfsmount[7]: mfsmaster register error: {reason}'\n");
         node.write_stub("journalctl", &format!("#!/bin/sh\n{log_line}{log_line}"));
 
-        let script = join_scripts(&["mfs-mounted.sh", "mfs-mount.sh"])
+        let script = join_scripts(MOUNT_SCRIPTS)
             .replace("[ ! -d /run/systemd/system ]", "false")
             .replace("/etc/fstab", "\"$STATE/fstab\"")
             .replace("/proc/mounts", "\"$STATE/mounts\"");
@@ -400,6 +400,34 @@ fn a_refused_mount_names_the_setting_at_once_and_is_removed() {
         assert!(output.status.code() == Some(1) && stderr.contains(expected), "{stderr}");
         assert_eq!(fs::read_to_string(node.path("mounts")).unwrap(), "");
     }
+}
+
+/// Otherwise mfsmaster may give the new mount the session of one that has just registered again.
+#[test]
+fn a_new_mount_waits_until_the_other_mounts_have_registered() {
+    let calls_with = |mounts: &str| {
+        let node = NodeScriptSandbox::new();
+        for name in ["stat", "sleep", "systemctl"] {
+            let stub = format!("#!/bin/sh\necho \"{name} $1 $2\" >>\"$STATE/log\"\nexit 1\n");
+            node.write_stub(name, &stub);
+        }
+        node.write_stub("modprobe", "#!/bin/sh\n");
+        fs::write(node.path("mounts"), mounts).unwrap();
+
+        let script = join_scripts(MOUNT_SCRIPTS)
+            .replace("[ ! -d /run/systemd/system ]", "false")
+            .replace("/proc/mounts", "\"$STATE/mounts\"");
+        let mut mount = node.command("sh");
+        mount.args(["-c", &script, "mfsctl"]).arg(node.path("mount"));
+        mount.args(["new.mount", "1"]).output().unwrap();
+        fs::read_to_string(node.path("log")).unwrap()
+    };
+
+    let calls = calls_with("mfs#m:9421 /mnt/team\\0401 fuse.mfs rw 0 0\n");
+    assert!(calls.starts_with("stat -f /mnt/team 1\nsleep 2 \nsystemctl start new"), "{calls}");
+
+    let calls = calls_with("host:/ /mnt/ssh fuse.sshfs rw 0 0\n");
+    assert!(calls.starts_with("systemctl start new"), "{calls}");
 }
 
 #[test]
@@ -1437,9 +1465,7 @@ fn tenant_setup_waits_until_a_new_master_accepts_clients() {
     node.write_stub("mfsmount", &format!("{mfsmount}: >\"$STATE/mounted\"\n"));
 
     let private = node.path("private").display().to_string();
-    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh")
-        .unwrap()
-        .replace("/run/mfsctl-admin", &private);
+    let script = join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private);
     let run_script = |first_error: &str| {
         fs::write(node.path("says"), first_error).unwrap();
         fs::write(node.path("tries"), "").unwrap();
@@ -1474,7 +1500,7 @@ fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
     node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
     node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
 
-    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap();
+    let script = join_scripts(TENANT_SCRIPTS);
     let script = script.replace("/run/mfsctl-admin", &node.path("private").display().to_string());
     let folder = |name: &str| node.path("private/mnt").join(name);
     for name in ["old", "given"] {
@@ -1506,9 +1532,7 @@ fn a_storage_class_that_this_version_cannot_create_is_reported() {
     node.write_stub("mfsgetsclass", "#!/bin/sh\necho \"$1: 2\"\n");
 
     let private = node.path("private").display().to_string();
-    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh")
-        .unwrap()
-        .replace("/run/mfsctl-admin", &private);
+    let script = join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private);
 
     // This machine may have the tools of MooseFS 4.
     let script = script.replace("mfscreatesclass", "mfscreatesclass-of-4");

@@ -1,5 +1,5 @@
 # Mounts or remounts a mount point from /etc/fstab, and waits until it responds. Requires
-# mfs-mounted.sh. systemd must have read the current /etc/fstab.
+# mfs-mounted.sh and mfs-reconnects.sh. systemd must have read the current /etc/fstab.
 #
 # usage: mfs-mount.sh MOUNT_POINT UNIT SECONDS [MARK]
 #   MARK: a marker file to create before unmounting; the caller removes it after the remount
@@ -75,6 +75,7 @@ explain_refusal() {
     esac
 }
 
+wait_for_reconnects "$escaped"
 was_mounted=$(! mounted || echo yes)
 if [ -n "$mark" ] && mounted; then
     mkdir -p "${mark%/*}" && : >"$mark" || exit 1

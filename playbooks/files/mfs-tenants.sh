@@ -1,7 +1,6 @@
-#!/bin/sh
 # Creates tenants' directories, or deletes one recursively, through a temporary root-only mount of
 # the whole file system. Standard input is the options file of that mount, which may hold a
-# password.
+# password. Requires mfs-reconnects.sh.
 #
 # usage: mfs-tenants.sh MASTER PORT [FOLDER MODE OWNER GOAL TRASHTIME QUOTA]...
 #        mfs-tenants.sh MASTER PORT --delete FOLDER
@@ -94,18 +93,14 @@ install -d -m 0700 "$private"
 mkdir -p "$root"
 [ -c /dev/fuse ] || modprobe fuse || :
 (umask 077 && cat >"$private/mount.cfg")
-# After a reload of the exports, the master disconnects the affected clients for a second or two.
-# Wait for them: a new mount of the same directory from this machine would take over their session
-# (mfsmaster 3.0.117).
-alone=yes
-! grep -qsE '^mfs[^ ]* [^ ]* fuse| fuse\.mfs ' /proc/mounts || { alone=no && sleep 5; }
+wait_for_reconnects ''
 # Before 3.0.112, mfsmaster drops new clients for some seconds after its start, or for two minutes
 # if 100 or more chunks are missing. Retry only if this host has no other MooseFS mounts, because
 # they would reconnect at the same moment.
 end=$(($(date +%s) + 125))
 until timeout -k 5 60 mfsmount "$root" -o "mfscfgfile=$private/mount.cfg,mfsmaster=$master,mfsport=$port,nosuid,nodev,noexec" \
     </dev/null 2>"$private/said"; do
-    if [ "$alone" = no ] || [ "$(date +%s)" -ge "$end" ] || ! grep -q 'error receiving data from mfsmaster' "$private/said"; then
+    if [ -n "$other_mounts" ] || [ "$(date +%s)" -ge "$end" ] || ! grep -q 'error receiving data from mfsmaster' "$private/said"; then
         cat "$private/said" >&2
         exit 1
     fi

@@ -61,11 +61,18 @@ fn all_scripts_pass_shellcheck() {
             "fetch.sh" | "install-rpm.sh" | "mfs-reload-exports.sh" => {
                 assert_script_is_clean(&name, &[replace.as_str(), &read(&name)].concat())
             }
-            "mfs-mount.sh" | "mfs-unmount.sh" => {
+            "mfs-mount.sh" => {
+                let parts = ["mfs-mounted.sh", "mfs-reconnects.sh", &name];
+                assert_script_is_clean(&name, &parts.map(read).concat())
+            }
+            "mfs-tenants.sh" => {
+                assert_script_is_clean(&name, &["mfs-reconnects.sh", &name].map(read).concat())
+            }
+            "mfs-unmount.sh" => {
                 assert_script_is_clean(&name, &[mounted.as_str(), &read(&name)].concat())
             }
-            "apt-lists.sh" | "examine.sh" | "mfs-mounted.sh" | "replace.sh"
-            | "single-master.sh" => {}
+            "apt-lists.sh" | "examine.sh" | "mfs-mounted.sh" | "mfs-reconnects.sh"
+            | "replace.sh" | "single-master.sh" => {}
             _ if name.ends_with(".sh") => assert_script_is_clean(&name, &read(&name)),
             _ => {}
         }

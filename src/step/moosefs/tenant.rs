@@ -22,7 +22,10 @@ use crate::step::{
     facts_of,
 };
 
-const SCRIPT: &str = include_str!("../../../playbooks/files/mfs-tenants.sh");
+const SCRIPT: &str = concat!(
+    include_str!("../../../playbooks/files/mfs-reconnects.sh"),
+    include_str!("../../../playbooks/files/mfs-tenants.sh")
+);
 
 pub const STEPS: &[StepDefinition] = &[
     StepDefinition {
@@ -257,7 +260,7 @@ fn create_directory_actions(
 
     let apply = HostAction::run(title, script_command(SCRIPT, &arguments))
         .with_stdin(admin_mount_options(export))
-        .with_timeout(Duration::from_secs(180));
+        .with_timeout(Duration::from_secs(240));
     let mut actions =
         vec![if changes_permissions { apply.with_impact(ActionImpact::Interrupts) } else { apply }];
     let lines = view

@@ -14,6 +14,7 @@ use crate::step::{ActionImpact, HostAction, StepView};
 /// unit, a timeout in seconds, and optionally a marker file that exists while it is unmounted.
 const MOUNT_SCRIPT: &str = concat!(
     include_str!("../../../../playbooks/files/mfs-mounted.sh"),
+    include_str!("../../../../playbooks/files/mfs-reconnects.sh"),
     include_str!("../../../../playbooks/files/mfs-mount.sh")
 );
 /// Succeeds if the mount point `$1` is mounted and responds.
@@ -80,7 +81,7 @@ pub(in crate::step) fn mount_action(
     let seconds = MOUNT_TIMEOUT.as_secs().to_string();
     let arguments: Vec<&str> = [path, &unit, &seconds].into_iter().chain(marker_file).collect();
     HostAction::run(title, script_command(MOUNT_SCRIPT, &arguments))
-        .with_timeout(MOUNT_TIMEOUT * 3)
+        .with_timeout(MOUNT_TIMEOUT * 4)
         .clears_marker(marker)
 }
 
