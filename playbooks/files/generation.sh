@@ -1,1 +1,1 @@
-# Generation of these scripts: 66
+# Generation of these scripts: 67

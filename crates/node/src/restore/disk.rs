@@ -14,6 +14,8 @@ use rustix::process::umask;
 use super::RestoreResult;
 use crate::files;
 
+/// The file in a working directory that the running command has locked.
+pub const LOCK_FILE: &str = ".lock";
 /// How long a command waits for the previous one to end.
 const LOCK_TIMEOUT_SECONDS: u64 = 120;
 /// The space that must stay free, so that the node itself remains usable.
@@ -42,12 +44,12 @@ fn env_number_or(name: &str, default: u64) -> u64 {
 /// Child processes inherit the lock, so commands do not overlap even if the previous one has lost
 /// its operator.
 pub fn with_work_directory_lock<T>(
-    work: &str,
+    work: impl AsRef<Path>,
     command: impl FnOnce(&Path) -> RestoreResult<T>,
 ) -> RestoreResult<T> {
-    let work = Path::new(work);
+    let work = work.as_ref();
     create_traversable_directory(work)?;
-    let lock = File::create(work.join(".lock")).with_path(work, "cannot be written")?;
+    let lock = File::create(work.join(LOCK_FILE)).with_path(work, "cannot be written")?;
     fcntl_setfd(&lock, FdFlags::empty())
         .map_err(io::Error::from)
         .with_path(work, "cannot be locked")?;

@@ -98,6 +98,9 @@ pub fn record_restore_end(home: &Path, run: &str, outcome: &str) -> RestoreResul
 
 /// Removes the directory of the rehearsal `run`, and those of old rehearsals. Fails if `run` is not
 /// the name of a rehearsal.
+///
+/// It waits for a command that still works there. Without its directory, mfsmaster would save
+/// emergency copies of the metadata elsewhere.
 pub fn remove_rehearsal(home: &Path, run: &str) -> RestoreResult<()> {
     remove_old_rehearsals(home);
     if !run.starts_with(REHEARSAL_PREFIX)
@@ -105,5 +108,12 @@ pub fn remove_rehearsal(home: &Path, run: &str) -> RestoreResult<()> {
     {
         return Err(format!("{run} is not a rehearsal"));
     }
-    disk::remove_recursively(&home.join(run))
+
+    // Creating a missing lock file would fail on a full disk.
+    let work = home.join(run);
+    if disk::may_be_file(&work.join(disk::LOCK_FILE)) {
+        disk::with_work_directory_lock(work, disk::remove_recursively)
+    } else {
+        disk::remove_recursively(&work)
+    }
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use rustix::fs::{FlockOperation, flock};
+
 use crate::restore::sandbox::{RestoreSandbox, kill_at_every_step, metadata_version};
 
 /// Returns a new sandbox that is set up by [`with_rebuilt_metadata`].
@@ -162,6 +164,22 @@ fn install_killed_at_any_step_leaves_the_old_the_new_or_no_directory() {
         },
     );
     assert!(steps > 8, "it was cut off {steps} times only");
+}
+
+#[test]
+fn forget_keeps_a_directory_in_which_a_command_still_works() {
+    let node = RestoreSandbox::new();
+    let forget = || node.run_metadata(&["forget", &node.path_string("home"), "rehearsal-a"]);
+    fs::create_dir_all(node.path("home/rehearsal-a/scratch")).unwrap();
+    let lock = fs::File::create(node.path("home/rehearsal-a/.lock")).unwrap();
+
+    flock(&lock, FlockOperation::LockExclusive).unwrap();
+    assert!(forget().unwrap_err().contains("an earlier run still works in"));
+    assert!(node.path("home/rehearsal-a/scratch").exists());
+
+    flock(&lock, FlockOperation::Unlock).unwrap();
+    forget().unwrap();
+    assert!(!node.path("home/rehearsal-a").exists());
 }
 
 #[test]

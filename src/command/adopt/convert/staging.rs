@@ -53,7 +53,6 @@ impl ConversionRun<'_, '_> {
         )?;
         self.operation.monitor.print_note(&format!("backup: {}", backup.display()));
 
-        self.wait_for_earlier_test_restore(route.first)?;
         self.remove_test_restore(route.first)?;
         let staged = self.restore_and_stage(route.first, &backup, &manifest);
         let removed = self.remove_test_restore(route.first);
@@ -92,16 +91,6 @@ impl ConversionRun<'_, '_> {
         );
         capture_output(self.operation, first, &stage)?;
         Ok(StagedMetadata { next_change: version })
-    }
-
-    /// Waits until the test restore of an interrupted run has ended. Without its directory, its
-    /// mfsmaster would save emergency copies of the metadata elsewhere.
-    fn wait_for_earlier_test_restore(&mut self, first: &Node) -> Result<()> {
-        let lock = format!("{}/.lock", restore_work_dir(RESTORE_RUN));
-        let wait = ["sh", "-c", r#"[ ! -e "$1" ] || flock "$1" true"#, "mfsctl", &lock];
-        run_slow_command(self.operation, &first.name, wait.map(str::to_owned).into())
-            .map(drop)
-            .map_err(Error::failed)
     }
 
     fn remove_test_restore(&mut self, first: &Node) -> Result<()> {
