@@ -29,7 +29,7 @@ use crate::report;
 use crate::step::lifecycle::conversion::{
     ConversionOptions, new_master_action, release_old_master_action, serve_old_master_action,
 };
-use crate::step::{ActionImpact, ClusterState, RunOptions, facts_of};
+use crate::step::{ActionImpact, ClusterState, RunOptions, facts_of, survey_failure_reason};
 use crate::workflow::change;
 use crate::workflow::inventory_copy::store_inventory_copy;
 use crate::workflow::operation::{Operation, RunRecord};
@@ -333,6 +333,9 @@ impl<'a> ConversionRun<'_, 'a> {
             capture_output(self.operation, old, &release_old_master_action(cluster))?;
         }
 
+        // The standby cannot take over yet, so clients may be waiting for the operator.
+        self.ensure_no_failures(&describe_unreachable_masters(cluster, &state))?;
+
         let scope = scope_without_remounts(cluster, state)?;
         self.apply_stages("provision", scope, RunOptions::default())?;
         store_inventory_copy(self.operation);
@@ -398,6 +401,14 @@ fn has_vip(cluster: &Cluster, state: &ClusterState, route: ConversionRoute) -> b
     facts_of(state, &route.old.name).is_some_and(|facts| {
         facts.moosefs.has_vip || facts.network.has_address(cluster.vip.address)
     })
+}
+
+fn describe_unreachable_masters(cluster: &Cluster, state: &ClusterState) -> Vec<String> {
+    let names = cluster.masters().into_iter().map(|master| &master.name);
+    names
+        .filter(|name| facts_of(state, name).is_none())
+        .map(|name| format!("{name} cannot be examined: {}", survey_failure_reason(state, name)))
+        .collect()
 }
 
 fn assume_phase(state: &mut ClusterState, node: &str, phase: ConversionPhase) {
