@@ -2,7 +2,10 @@
 //! and by cutting a master's power ([`POWER_CUT_SCENARIOS`]).
 
 use std::process::Child;
+use std::thread;
 use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::cluster::{
     DEFAULT_DATA_DIR, HAS_VIP, MASTERS, TIMEOUT_SECS, VIP, assert_is_ordinary_master,
@@ -105,12 +108,23 @@ pub const POWER_CUT_SCENARIOS: &[LabScenario] = &[
         run.assert_exit(4).assert_output(&["the old master stays stopped"]);
         mfsctl(w, &["adopt", "--undo", "--yes"]).assert_exit(3);
 
-        w.lab().reboot("m1").unwrap();
-        assert_old_master_cannot_start(w, "m1");
-        w.lab().boot("m2").unwrap();
+        // Both boot at once, because the clients are waiting.
+        thread::scope(|scope| {
+            scope.spawn(|| w.lab().boot("m2").unwrap());
+            w.lab().reboot("m1").unwrap();
+            assert_old_master_cannot_start(w, "m1");
+        });
     }),
     ("first_master_loses_power_after_it_has_served", |w| {
-        cut_power_at(w, ADOPT, PAIR_HAS_SERVED, "m2");
+        // mfsctl is suspended while the clients commit. A write that spanned this outage and the
+        // previous one would exhaust mfsmount's retries.
+        let child = run_until(w, ADOPT, PAIR_HAS_SERVED);
+        kill_process(Pid::from_child(&child), Signal::STOP).unwrap();
+        ledger::wait_for_commits(w);
+        w.lab().cut_power("m2").unwrap();
+        kill_process(Pid::from_child(&child), Signal::CONT).unwrap();
+
+        wait_for_failure(child, ADOPT).assert_exit(4).assert_output(&["m2"]);
         w.lab().boot("m2").unwrap();
     }),
     ("conversion_continues_to_its_end", finish_conversion),
@@ -172,7 +186,10 @@ fn kill_at(w: &LabWorld, args: &[&str], moment: Moment) {
 fn cut_power_at(w: &LabWorld, args: &[&str], moment: Moment, node: &str) -> MfsctlRun {
     let child = run_until(w, args, moment);
     w.lab().cut_power(node).unwrap();
+    wait_for_failure(child, args)
+}
 
+fn wait_for_failure(child: Child, args: &[&str]) -> MfsctlRun {
     let run = wait_for_exit(child, Duration::from_secs(TIMEOUT_SECS), args);
     println!("after {:?}: {}", run.elapsed, run.stderr);
     assert_ne!(run.code, Some(0), "{}", run.stdout);
