@@ -44,6 +44,28 @@ const DRBD_SHELL_FUNCTION: &str = r#"drbd() {
 pub const OPERATOR_LOCK_IS_FREE: &str = "[ ! -e /run/lock/mfsctl-operator.lock ] || flock -n \
                                          /run/lock/mfsctl-operator.lock true";
 
+/// How long a node polls a condition by itself. A login for each attempt would take most of the CPU
+/// time from the work that the test waits for.
+const POLL_SECS_PER_LOGIN: u64 = 10;
+
+/// Returns a script that repeats `condition` for up to `seconds`. If it never holds, the script has
+/// the output and the exit status of the last attempt.
+fn polling_script(condition: &str, seconds: u64) -> String {
+    format!(
+        r#"IFS=. read -r poll_began _ </proc/uptime
+until poll_output=$(exec 2>&1; {condition}
+); do
+  poll_status=$?
+  IFS=. read -r poll_now _ </proc/uptime
+  if [ $((poll_now - poll_began)) -ge {seconds} ]; then
+    printf '%s\n' "$poll_output"
+    exit $poll_status
+  fi
+  sleep 0.7
+done"#
+    )
+}
+
 /// Returns the path in `MFSCTL_TEST_PROGRAM`, or else the mfsctl of this build. The variable can
 /// name an installed mfsctl, or a copy that the next build will not overwrite.
 fn mfsctl_under_test() -> PathBuf {
@@ -506,7 +528,10 @@ impl LabWorld {
     pub fn wait_until(&self, node: &str, condition: &str, timeout_secs: u64) -> Duration {
         let begin = Instant::now();
         loop {
-            let (code, text) = self.try_sh(node, condition, 20);
+            let remaining_secs = timeout_secs.saturating_sub(begin.elapsed().as_secs() + 1);
+            let poll_secs = remaining_secs.min(POLL_SECS_PER_LOGIN);
+            let (code, text) =
+                self.try_sh(node, &polling_script(condition, poll_secs), poll_secs + 20);
             if code == 0 {
                 return begin.elapsed();
             }
