@@ -218,6 +218,9 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("upgrade-from-9266a11f", SMALL, &[released::SCENARIOS])
         .variant("9266a11f")
         .timed(),
+    ScenarioGroup::new("upgrade-with-jobs", SMALL, &[released::running_services::SCENARIOS])
+        .variant("9266a11f")
+        .timed(),
     ScenarioGroup::new(
         "moosefs-4",
         inventory!("four"),

@@ -1,6 +1,8 @@
 //! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current
 //! mfsctl takes it over while a client writes. The group's variant is the commit of that release.
 
+pub mod running_services;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
