@@ -87,6 +87,8 @@ pub struct RunOptions {
     pub departure: Option<moosefs::departure::DepartureRequest>,
     /// Which mounts to unmount, and whether to detach those that are in use.
     pub unmount: moosefs::unmount::UnmountRequest,
+    /// Whether remounts are left to a later run, because the operator has not agreed to them.
+    pub defers_remounts: bool,
     /// The removal of the cluster that the operator confirmed.
     pub removal: Option<lifecycle::removal::ClusterRemovalOptions>,
     /// Whether a removal leaves MooseFS's daemons, their configuration and the mounts in place.

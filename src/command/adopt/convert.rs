@@ -23,13 +23,13 @@ use crate::health::conversion::{
     ClientAtRisk, ClientRisk, ConversionRoute, RemainingConversionWork, find_conversion_blockers,
 };
 use crate::health::preflight::CheckName;
-use crate::inventory::model::{Cluster, NodeRole};
+use crate::inventory::model::Cluster;
 use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::report;
 use crate::step::lifecycle::conversion::{
     ConversionOptions, new_master_action, release_old_master_action, serve_old_master_action,
 };
-use crate::step::{ActionImpact, ClusterState, RunOptions, facts_of, survey_failure_reason};
+use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 use crate::workflow::change;
 use crate::workflow::inventory_copy::store_inventory_copy;
 use crate::workflow::operation::{Operation, RunRecord};
@@ -336,8 +336,8 @@ impl<'a> ConversionRun<'_, 'a> {
         // The standby cannot take over yet, so clients may be waiting for the operator.
         self.ensure_no_failures(&describe_unreachable_masters(cluster, &state))?;
 
-        let scope = scope_without_remounts(cluster, state)?;
-        self.apply_stages("provision", scope, RunOptions::default())?;
+        let options = RunOptions { defers_remounts: true, ..RunOptions::default() };
+        self.apply_stages("provision", PlanScope::default(), options)?;
         store_inventory_copy(self.operation);
         self.apply_stages(
             PLAYBOOK,
@@ -423,15 +423,4 @@ fn forecast_stall(status: &OldMasterStatus) -> String {
     let save_seconds = u64::from(info.last_save_duration_ms) / 1000;
     let seconds = save_seconds + estimate_restart_seconds(info.inodes.into()) + CUTOVER_SECONDS;
     format!("clients wait about {seconds} s")
-}
-
-/// Returns all stages of `provision`, except that of the clients if it would remount something.
-fn scope_without_remounts(cluster: &Cluster, state: ClusterState) -> Result<PlanScope> {
-    let scope = PlanScope::for_hosts(cluster.names_with_role(NodeRole::Client), &["clients"]);
-    let job = PlaybookJob::new("provision", cluster, scope, RunOptions::default(), state)?;
-
-    let mut actions = job.plan.hosts.iter().flat_map(|host| host.actions());
-    let remounts = actions.any(|action| action.impact() == Some(ActionImpact::Interrupts));
-    let skip = Vec::from_iter(remounts.then(|| "clients".to_owned()));
-    Ok(PlanScope { skip, ..PlanScope::default() })
 }

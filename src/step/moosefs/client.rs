@@ -82,9 +82,12 @@ fn plan_client_mounts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         .cloned()
         .collect();
 
-    actions.extend(
-        present_mounts.iter().filter_map(|mount| mount_action_if_needed(view, mount, &new_markers)),
-    );
+    for mount in present_mounts {
+        let is_mounted = view.facts.client_mount(&mount.path).is_some();
+        if !(is_mounted && view.options.defers_remounts) {
+            actions.extend(mount_action_if_needed(view, mount, &new_markers));
+        }
+    }
     actions.extend(clear_upgrade_markers_action(view));
     Ok(StepOutcome::from_actions(
         actions,
@@ -308,6 +311,18 @@ mod tests {
             action_titles(&world.plan("node6", plan_both_client_steps)),
             ["mount /mnt/mfs again, with its new options"]
         );
+    }
+
+    #[test]
+    fn a_deferred_remount_does_not_hold_back_the_configuration() {
+        let mut world = provisioned_client();
+        world.options.defers_remounts = true;
+        world.node_mut("node6").mounts[0].password =
+            Some(crate::inventory::secret::Secret::new("changed"));
+
+        let outcome = world.plan("node6", plan_both_client_steps);
+        assert_eq!(action_titles(&outcome), ["change /etc/mfs/mounts/mnt-mfs.cfg"]);
+        assert_eq!(planned_actions(&outcome)[0].file().unwrap().markers, ["mount-mnt-mfs:remount"]);
     }
 
     #[test]
