@@ -9,7 +9,7 @@ use super::interrupt::InterruptFlag;
 use super::run::{self, HostResult, HostResults, HostStop, StopKind};
 use crate::error::Result;
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::playbook::plan::{self, ClusterPlan, PlanScope};
+use crate::playbook::plan::{self, ClusterPlan, HostPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 
@@ -103,6 +103,7 @@ pub fn converge_cluster(
             break;
         }
 
+        let executed = job.plan.clone();
         job.replan(observed)?;
         tracing::debug!(
             target: "check",
@@ -116,6 +117,9 @@ pub fn converge_cluster(
             record_unverified_hosts(&mut total, &job.plan);
             break;
         }
+        if waits_for_unreachable_host(&executed, &job.plan, &total) {
+            break;
+        }
         if pass == MAX_PASSES {
             record_unconverged_hosts(&mut total, &job.plan);
         }
@@ -123,6 +127,27 @@ pub fn converge_cluster(
 
     let notes = job.plan.notes.into_iter().filter(|note| !shown_notes.contains(note)).collect();
     Ok(ConvergeResult { hosts: total, notes })
+}
+
+/// Returns whether the `next` plan would only repeat the `executed` one, on hosts that are blocked
+/// while another host is unreachable. Each such pass costs a connection timeout.
+fn waits_for_unreachable_host(
+    executed: &ClusterPlan,
+    next: &ClusterPlan,
+    results: &HostResults,
+) -> bool {
+    let has_nothing_new = |host: &HostPlan| {
+        let stop = results.get(&host.node).and_then(|result| result.stopped.as_ref());
+        let is_blocked = stop.is_some_and(|stop| stop.kind == StopKind::Blocked);
+        let has_actions = host.actions().next().is_some();
+
+        let is_unchanged = executed.host(&host.node).is_some_and(|before| {
+            before.unknown.is_some() == host.unknown.is_some()
+                && before.actions().eq(host.actions())
+        });
+        is_unchanged && (is_blocked || !has_actions)
+    };
+    next.hosts.iter().any(|host| host.unknown.is_some()) && next.hosts.iter().all(has_nothing_new)
 }
 
 /// Returns whether the last reachable master was lost, and with it the operator lock. Another
@@ -213,7 +238,7 @@ mod tests {
 
     use super::*;
     use crate::playbook::PlaybookStage;
-    use crate::playbook::plan::{HostPlan, HostStage, PlannedStep};
+    use crate::playbook::plan::{HostStage, PlannedStep};
     use crate::step::testing::StepFixture;
     use crate::step::{HostAction, StepOutcome};
 
@@ -268,6 +293,31 @@ mod tests {
         assert!(stays(StopKind::Failed, Some("no route"), unchanged()));
         assert!(stays(StopKind::Failed, None, pending_outcome()));
         assert!(stays(StopKind::Failed, None, StepOutcome::refused("it is wrong", "mend it")));
+    }
+
+    #[test]
+    fn a_pass_is_not_repeated_while_its_hosts_wait_for_an_unreachable_one() {
+        let plan = |peer_error: Option<&str>, outcome| {
+            let mut plan = single_step_plan(None, outcome);
+            let unknown = peer_error.map(str::to_owned);
+            plan.hosts.push(HostPlan { node: "node2".to_owned(), unknown, stages: Vec::new() });
+            plan
+        };
+        let executed = plan(Some("timeout"), pending_outcome());
+        let waits = |next: ClusterPlan, stop: Option<StopKind>| {
+            let stopped = stop.map(|kind| HostStop::in_stage("a", kind, "why".to_owned()));
+            let result = HostResult { stopped, ..HostResult::default() };
+            waits_for_unreachable_host(&executed, &next, &[("node1".to_owned(), result)].into())
+        };
+
+        let blocked = Some(StopKind::Blocked);
+        assert!(waits(plan(Some("no route"), pending_outcome()), blocked));
+        assert!(!waits(plan(None, pending_outcome()), blocked), "the peer is back");
+        assert!(!waits(executed.clone(), Some(StopKind::Failed)), "a failure is retried");
+        assert!(!waits(executed.clone(), None), "a change that does not persist is reported");
+
+        let next_action = StepOutcome::Actions(vec![HostAction::run("do a", ["do", "b"])]);
+        assert!(!waits(plan(Some("timeout"), next_action), blocked));
     }
 
     #[test]
