@@ -988,8 +988,31 @@ fn a_master_that_keepalived_started_outlives_it() {
 
     let adopt = adopt_script_runner(&node);
     assert_eq!(adopt(&["keep", "active"]), (true, String::new()));
-    assert_eq!(adopt(&["release", "172.16.0.47", "32"]), (true, String::new()));
+    assert_eq!(adopt(&["release", "172.16.0.47", "32", "/data/drbd"]), (true, String::new()));
     assert_eq!(fs::read_to_string(node.path("sys/systemd/cgroup.procs")).unwrap(), "7\n");
+}
+
+#[test]
+fn an_adoption_does_not_preserve_a_misplaced_virtual_ip() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("systemctl", "#!/bin/sh\n[ \"$1\" != stop ] || touch \"$STATE/stopped\"\n");
+    node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
+    node.write_stub("sleep", "#!/bin/sh\n");
+    node.write_stub("ip", "#!/bin/sh\n[ \"$2\" != del ] || : >\"$STATE/ip\"\ncat \"$STATE/ip\"\n");
+    let adopt = adopt_script_runner(&node);
+    let release = || adopt(&["release", "172.16.0.47", "24", "/data/drbd"]);
+
+    // On the active master, only keepalived can bring the address back.
+    fs::write(node.path("ip"), "").unwrap();
+    let (succeeded, stderr) = release();
+    assert!(!succeeded && stderr.contains("has removed 172.16.0.47"), "{stderr}");
+    assert!(!node.path("stopped").exists());
+
+    fs::write(node.path("unmounted"), "").unwrap();
+    fs::write(node.path("ip"), "2: eth0    inet 172.16.0.47/32 scope global eth0\n").unwrap();
+    assert_eq!(release(), (true, String::new()));
+    assert!(node.path("stopped").exists());
+    assert_eq!(fs::read_to_string(node.path("ip")).unwrap(), "");
 }
 
 /// The undo restores everything that an adoption changed on a master, even if it is interrupted and

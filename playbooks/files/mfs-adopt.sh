@@ -4,7 +4,8 @@
 #
 # usage: mfs-adopt.sh COMMAND ARGUMENT...
 #   keep active|standby PATH...  backs up the files and the unit states once, and records the role
-#   release VIP PREFIX           ends keepalived, and leaves the virtual IP in place
+#   release VIP PREFIX MOUNT_POINT
+#                                ends keepalived; only the master with the volume keeps VIP
 #   empty DIRECTORY              empties an unmounted mount point into DIRECTORY.before-mfsctl
 #   single RESOURCE              renames other files that also define the DRBD resource
 #   put PATH MODE                writes standard input to a file owned by root:mfs
@@ -108,13 +109,28 @@ end_keepalived() {
 	! pidof keepalived >/dev/null || fail 'keepalived runs again: something else starts it'
 }
 
+# A hand-built keepalived can move the address without the volume, for example when its check times
+# out on a busy master. Once keepalived has ended, nothing would move it back.
 release() {
-	vip=$1 prefix=$2
-	before=$(here "$vip" | head -n 1)
-	[ -z "$before" ] || path_is -s "$kept/address" || echo "$before" >"$kept/address"
+	vip=$1 prefix=$2 mount_point=$3
+	if ! mountpoint -q "$mount_point"; then
+		end_keepalived
+		here "$vip" | while read -r device address; do ip addr del "$address" dev "$device"; done
+		[ -z "$(here "$vip")" ] || fail "$vip cannot be removed from this standby"
+		return
+	fi
+
+	tries=0
+	until before=$(here "$vip" | head -n 1) && [ -n "$before" ]; do
+		tries=$((tries + 1))
+		[ $tries -lt 30 ] || fail "the old keepalived has removed $vip from the active master: see 'journalctl -u keepalived'"
+		sleep 1
+	done
+
+	path_is -s "$kept/address" || echo "$before" >"$kept/address"
 	end_keepalived
 	# Use the prefix with which the HA agent will remove the address.
-	[ -z "$before" ] || only_address "${before%% *}" "$vip/$prefix"
+	only_address "${before%% *}" "$vip/$prefix"
 }
 
 # pour FROM TO: moves all entries of FROM into TO without overwriting. Fails if any are left.

@@ -180,7 +180,8 @@ fn plan_backup(view: &StepView) -> StepOutcome {
     )])
 }
 
-/// Plans `adopt-release`: ends the unmanaged keepalived and leaves the virtual IP where it is.
+/// Plans `adopt-release`: ends the unmanaged keepalived. Only the active master keeps the virtual
+/// IP.
 fn plan_end_old_keepalived(view: &StepView) -> StepOutcome {
     if !has_unmanaged_keepalived(view.facts) {
         return StepOutcome::Unchanged("keepalived is managed by mfsctl, or absent".to_owned());
@@ -190,10 +191,10 @@ fn plan_end_old_keepalived(view: &StepView) -> StepOutcome {
         true => format!("stop the old keepalived; {vip} stays here"),
         false => "stop the old keepalived".to_owned(),
     };
-    StepOutcome::Actions(vec![adopt_script_action(
-        title,
-        &["release", &vip, &installation::effective_vip_prefix(view).to_string()],
-    )])
+
+    let prefix = installation::effective_vip_prefix(view).to_string();
+    let arguments = ["release", &vip, &prefix, &view.cluster.mount_point];
+    StepOutcome::Actions(vec![adopt_script_action(title, &arguments)])
 }
 
 /// Plans `adopt-volume`: ensures that the mount point exists, moves away files that lie in it while
@@ -527,7 +528,7 @@ mod tests {
         let outcome = world.plan("node1", step_planner("adopt-release"));
         assert!(
             action_argv(&planned_actions(&outcome)[0])
-                .ends_with(&["release", "172.16.0.47", "32"].map(str::to_owned)),
+                .ends_with(&["release", "172.16.0.47", "32", "/data/drbd"].map(str::to_owned)),
             "{}",
             render_outcome(&outcome)
         );

@@ -168,6 +168,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         child.kill().unwrap();
         wait_for_exit(child, Duration::from_secs(10), &["adopt"]);
         w.sh("node1", "ip -o -4 addr | grep -q ' 172.16.0.47/' && pgrep -x mfsmaster");
+        w.sh("node2", "! ip -o -4 addr | grep ' 172.16.0.47/'");
         w.wait_until_unlocked(["node1", "node2"]);
         run_as_operator(w, &["adopt", "--undo", "--yes"], 300)
             .assert_exit(0)
