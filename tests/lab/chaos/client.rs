@@ -270,24 +270,21 @@ impl<'a> RecorderRun<'a> {
         let client = Self { world, writer, reader, name, load_writers };
         let (threads, pause) = THREADS_AND_PAUSE_MS;
         let log = client.log_path();
-        let (code, text) = world.try_sh(
-            writer,
-            &format!(
-                "rm -f {log}*; rm -rf {MOUNT}/{0}; systemctl kill -s KILL 'recorder-*' \
-                 2>/dev/null; systemd-run -q --collect --unit=recorder-{0} recorder write \
-                 {MOUNT}/{0} {log} {threads} {pause} {load_writers}",
-                client.name
-            ),
-            100,
+        let name = &client.name;
+        let start = format!(
+            "rm -f {log}*; rm -rf {MOUNT}/{name}; systemctl kill -s KILL 'recorder-*' 2>/dev/null; \
+             systemd-run -q --collect --unit=recorder-{name} recorder write {MOUNT}/{name} {log} \
+             {threads} {pause} {load_writers}"
+        );
+        let wait = format!(
+            "timeout 60 sh -c 'until [ \"$(grep -c \"^A r\" {log})\" -ge 20 ]; do sleep 0.5; done' \
+             || {{ journalctl -q --no-pager -n 5 -u recorder-{name}; false; }}"
         );
 
-        assert!(code == 0, "{writer}: {text}");
-        let print_journal = format!("journalctl -q --no-pager -n 5 -u recorder-{}", client.name);
-        world.wait_until(
-            writer,
-            &format!("[ \"$(grep -c '^A r' {log})\" -ge 20 ] || {{ {print_journal}; false; }}"),
-            60,
-        );
+        // mfsmount runs at nice -19, so under load it would starve a new login.
+        let (code, text) =
+            world.try_sh(writer, &format!("renice -n -19 $$; {start} && {wait}"), 160);
+        assert!(code == 0, "{writer}: the first records are not acknowledged: {text}");
         client
     }
 
