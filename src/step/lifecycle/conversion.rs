@@ -228,13 +228,21 @@ fn plan_remove_ha_script(
     arguments.extend([directory, save_mode].map(str::to_owned));
     arguments.extend(service_arguments(cluster, view.node));
 
-    StepOutcome::Actions(vec![make_action(script_command(REMOVE_HA_SCRIPT, &arguments), directory)])
+    // Once the metadata has been copied, the script uses the directory that it has recorded.
+    let target = match facts.conversion {
+        Some(ConversionPhase::Left | ConversionPhase::Ordinary) => {
+            "the interrupted run's directory"
+        }
+        _ => directory,
+    };
+    StepOutcome::Actions(vec![make_action(script_command(REMOVE_HA_SCRIPT, &arguments), target)])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::fact::testing::{FakeNodeDir, run_shell};
+    use crate::step::testing::{StepFixture, action_titles};
 
     /// Runs the command `complete` on a volume with these files, and returns the metadata that
     /// mfsmaster would find. `systemctl` exits with `unit_status`.
@@ -247,6 +255,18 @@ mod tests {
             NEW_MASTER_SCRIPT.replace("/run/lock/", &mount_point)
         ));
         std::fs::read_to_string(volume.path_of("mfs/metadata.mfs.back")).ok()
+    }
+
+    #[test]
+    fn a_resumed_way_back_names_the_requested_directory_only_if_it_uses_it() {
+        let mut world = StepFixture::new();
+        world.options.single_master_directory = Some("/srv/second".to_owned());
+
+        for (phase, is_used) in [(ConversionPhase::Leaving, true), (ConversionPhase::Left, false)] {
+            world.facts_mut("node1").conversion = Some(phase);
+            let outcome = world.plan("node1", plan_single_master);
+            assert_eq!(action_titles(&outcome)[0].contains("/srv/second"), is_used, "{phase:?}");
+        }
     }
 
     #[test]
