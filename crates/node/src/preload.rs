@@ -115,9 +115,15 @@ pub fn install_library(settings: &HaSettings) -> io::Result<()> {
 
 /// Returns the command that runs its further arguments with the library and the control file at
 /// `control_path`.
+///
+/// mfsmaster must keep the process ID, because systemd and the HA agent send their signals to it.
+/// That rules out `env`, which forks in older Rust coreutils.
 pub fn command_prefix(settings: &HaSettings, control_path: &Path) -> Vec<String> {
     vec![
-        "/usr/bin/env".to_owned(),
+        "/bin/sh".to_owned(),
+        "-c".to_owned(),
+        r#"export "$1" "$2" && shift 2 && exec "$@""#.to_owned(),
+        "mfs-ha".to_owned(),
         // Before glibc 2.34, `dlsym` is in a library that mfsmaster does not load.
         format!("LD_PRELOAD={}:libdl.so.2", settings.preload_library.display()),
         format!("{}={}", CONTROL_FILE_VARIABLE.to_string_lossy(), control_path.display()),
