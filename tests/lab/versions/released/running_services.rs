@@ -35,7 +35,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         let earlier = build_earlier_release(w);
         let current = std::mem::replace(&mut w.program, earlier);
         w.edit_inventory("ha: {", "ha: {warm_standby: yes, ");
-        w.boot_lab();
+        // The test restore needs memory beside the warm standby.
+        w.boot_lab_with(&["--master-memory", "2048"]);
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
 
         w.sh("cl", "mkdir /mnt/mfs/data && echo kept >/mnt/mfs/data/file");
