@@ -1,4 +1,4 @@
-//! Tests that the current version reads the inventories, backups and history files of every
+//! Tests that the current version reads the inventories, backups, history and job records of every
 //! released version completely.
 //!
 //! Each directory of `tests/fixtures/released/stored` has the files of one release, and is never
@@ -8,16 +8,22 @@
 //!   placeholders. Each `NAME.json` is the output of its `inventory show --format json`.
 //! - `backups` and `history.jsonl` were written by it in its lab group
 //!   (`tests/lab/versions/released.rs`). The operator and local paths are placeholders.
+//! - `jobs-config.json`, `jobs-state.json`, `scheduled-backups` and the names in `snapshots.txt` are
+//!   from its nodes in the lab group `upgrade-with-jobs`. A test of the node program reads the names.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use jobs::{JobsConfig, JobsState};
 use mfsctl::engine::history;
 use serde_json::{Value, json};
 
-fn release_dirs() -> [PathBuf; 3] {
-    ["4ddd1b8", "83ec65d4", "04b1f27b"]
-        .map(|commit| Path::new("tests/fixtures/released/stored").join(commit))
+const STORED_DIR: &str = "tests/fixtures/released/stored";
+const FIRST_RELEASE_WITH_JOBS: &str = "9266a11f";
+
+fn release_dirs() -> [PathBuf; 4] {
+    ["4ddd1b8", "83ec65d4", "04b1f27b", FIRST_RELEASE_WITH_JOBS]
+        .map(|commit| Path::new(STORED_DIR).join(commit))
 }
 
 fn read_json(path: &Path) -> Value {
@@ -93,8 +99,11 @@ fn every_field_of_every_history_entry_is_read() {
 
 #[test]
 fn backups_are_intact_and_reach_their_version() {
-    for dir in release_dirs() {
-        let backups = backup::list_backups(&dir.join("backups"), "small").unwrap();
+    let manual = release_dirs().map(|dir| dir.join("backups"));
+    let scheduled = Path::new(STORED_DIR).join(FIRST_RELEASE_WITH_JOBS).join("scheduled-backups");
+
+    for dir in manual.into_iter().chain([scheduled]) {
+        let backups = backup::list_backups(&dir, "small").unwrap();
         let [stored] = backups.as_slice() else {
             panic!("{dir:?} has {} readable backups", backups.len())
         };
@@ -114,4 +123,19 @@ fn backups_are_intact_and_reach_their_version() {
             "{dir:?}"
         );
     }
+}
+
+#[test]
+fn every_field_of_the_jobs_configuration_and_records_is_read() {
+    let dir = Path::new(STORED_DIR).join(FIRST_RELEASE_WITH_JOBS);
+
+    let stored = read_json(&dir.join("jobs-config.json"));
+    let config: JobsConfig = serde_json::from_value(stored.clone()).unwrap();
+    assert_preserved("configuration", &stored, &json!(config));
+
+    let stored = read_json(&dir.join("jobs-state.json"));
+    let mut state: JobsState = serde_json::from_value(stored.clone()).unwrap();
+    // This drops the records whose keys the current version does not derive from the jobs.
+    state.register_jobs(&config.jobs, 0);
+    assert_preserved("state", &stored, &json!(state));
 }

@@ -1,5 +1,8 @@
 //! Tests scheduled snapshots with the real mfsmaster and a real client.
 
+use std::fs;
+use std::path::Path;
+
 use jobs::{JobTask, Retention};
 
 use super::{as_operator, assert_jobs_command, configure_jobs, saved_state, while_paused};
@@ -66,4 +69,28 @@ fn the_newest_snapshots_survive_another_time_zone_a_manual_run_and_a_pause() {
     let before = pair.sh("ls mnt/.snapshots");
     assert_eq!(count_after_run(), 12);
     assert_eq!(pair.sh("ls mnt/.snapshots"), before.split_once('\n').unwrap().1);
+}
+
+/// The retention removes only the snapshots whose names it can read.
+#[test]
+fn the_snapshots_of_a_released_version_expire() {
+    let fixture = "../../tests/fixtures/released/stored/9266a11f/snapshots.txt";
+    let names = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(fixture)).unwrap();
+    let pair = WarmPair::new(&RealMfsmaster::find_all().remove(0));
+    let keep = Retention { last: 1, ..Retention::default() };
+    let task = JobTask::Snapshot { path: "/data".to_owned(), keep };
+    configure_jobs(&pair.node, &[("snapshot", task)], |_| {});
+
+    pair.sh("mkdir mnt/data mnt/.snapshots");
+    for name in names.lines() {
+        pair.sh(&format!("bin/mfsmakesnapshot mnt/data mnt/.snapshots/{name}"));
+    }
+
+    let mut env = pair.command("env");
+    let faketime = pair.sh("ls /usr/lib/*/faketime/libfaketime.so.1");
+    env.arg(format!("LD_PRELOAD={}", faketime.trim()));
+    env.args(["TZ=UTC", "FAKETIME=@2030-01-01 12:00:00", "FAKETIME_DONT_FAKE_MONOTONIC=1"]);
+    assert_jobs_command(&pair.node, env, "run snapshot", 0, "Z\n");
+
+    assert_eq!(pair.sh("sleep 1; ls mnt/.snapshots | cut -d - -f 1-3").trim(), "data-auto-2030");
 }
