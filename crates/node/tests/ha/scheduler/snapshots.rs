@@ -76,7 +76,8 @@ fn the_newest_snapshots_survive_another_time_zone_a_manual_run_and_a_pause() {
 fn the_snapshots_of_a_released_version_expire() {
     let fixture = "../../tests/fixtures/released/stored/9266a11f/snapshots.txt";
     let names = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(fixture)).unwrap();
-    let pair = WarmPair::new(&RealMfsmaster::find_all().remove(0));
+    let mfsmaster = RealMfsmaster::find_all().remove(0);
+    let pair = WarmPair::new(&mfsmaster);
     let keep = Retention { last: 1, ..Retention::default() };
     let task = JobTask::Snapshot { path: "/data".to_owned(), keep };
     configure_jobs(&pair.node, &[("snapshot", task)], |_| {});
