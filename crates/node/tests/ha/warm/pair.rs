@@ -291,6 +291,11 @@ impl Drop for WarmPair {
     /// Kills every process in the pair's network namespace. mfsmount overwrites its environment, by
     /// which the sandbox finds processes.
     fn drop(&mut self) {
+        // mfsmount examines its own mount point. Killed during that request, it would wait for
+        // itself for ever, and so would its clients. A forced unmount aborts all requests.
+        let mut umount = self.command("umount");
+        let _ = umount.args(["--force", "--no-canonicalize"]).arg(self.node.path("mnt")).output();
+
         let _ = Command::new("pkill")
             .args(["-KILL", "--nslist", "net", "--ns", &self.namespace.0.id().to_string()])
             .status();
