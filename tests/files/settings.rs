@@ -136,8 +136,8 @@ fn changing_only_the_grace_period_is_written_to_the_changelog() {
 
     cluster.run_ok(&["quota", "set", "/a", "--soft-size", "1GiB"]);
     cluster.run_ok(&["quota", "set", "/a", "--grace", "6d"]);
-    let changelog = cluster.dir().join("master/changelog.0.mfs");
-    assert!(holds_eventually(|| std::fs::read_to_string(&changelog).unwrap().contains(",518400)")));
+    let read_changes = format!("cat {}/master/changelog.*.mfs", cluster.dir().display());
+    assert!(holds_eventually(|| cluster.run_shell(&read_changes).contains(",518400)")));
 
     let (status, _, err) = cluster.run_mfsctl(&["quota", "set", "/a", "--grace", "0"]);
     assert!(

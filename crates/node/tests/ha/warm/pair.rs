@@ -13,7 +13,7 @@ use agent_status::{WarmStandbyState, WarmStandbyStatus};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ha::real_mfsmaster::RealMfsmaster;
-use crate::ha::sandbox::{ChildGuard, MasterSandbox, lossy_text};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox, lossy_text, unix_seconds};
 
 const VIP: &str = "172.31.0.1";
 /// The client port in the notation of `/proc/net/tcp`, while mfsmaster listens.
@@ -34,6 +34,8 @@ pub struct WarmPair {
 impl WarmPair {
     /// Starts an active master on a new file system, and mounts it. The feeder does not run yet.
     pub fn new(mfsmaster: &RealMfsmaster) -> Self {
+        avoid_the_full_hour();
+
         let node = MasterSandbox::without_witnesses("node1");
         for program in
             ["mfsmaster", "mfsmount", "mfsmakesnapshot", "mfssetquota", "mfssettrashtime"]
@@ -299,6 +301,17 @@ impl Drop for WarmPair {
         let _ = Command::new("pkill")
             .args(["-KILL", "--nslist", "net", "--ns", &self.namespace.0.id().to_string()])
             .status();
+    }
+}
+
+/// Waits until the full hour has passed, if a test that starts now could run into it. mfsmaster then
+/// rotates its changelogs and saves, which no setting prevents. Tests of that cause it themselves.
+fn avoid_the_full_hour() {
+    const LONGEST_TEST_SECONDS: u64 = 300;
+
+    let seconds_left = 3600 - unix_seconds() % 3600;
+    if seconds_left <= LONGEST_TEST_SECONDS {
+        std::thread::sleep(Duration::from_secs(seconds_left + 1));
     }
 }
 
