@@ -431,6 +431,20 @@ fn a_new_mount_waits_until_the_other_mounts_have_registered() {
 }
 
 #[test]
+fn a_file_system_for_which_mountpoint_fails_is_still_mounted() {
+    let node = NodeScriptSandbox::new();
+    fs::remove_file(node.path("bin/grep")).unwrap();
+    node.write_stub("mountpoint", "#!/bin/sh\nexit 1\n");
+
+    let script = join_scripts(&["examine.sh"]) + "is_mounted \"$1\" && echo yes || echo no";
+    let examine = |path: &str| {
+        let output = node.command("sh").args(["-c", &script, "mfsctl", path]).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    assert_eq!(["/proc", "/proc/self", "/proc/none"].map(examine), ["yes\n", "no\n", "no\n"]);
+}
+
+#[test]
 fn a_missing_path_is_recognised_in_any_wording_of_stat() {
     let node = NodeScriptSandbox::new();
     let script = join_scripts(&["examine.sh"]) + "path_is -e \"$1\" || echo missing";
@@ -943,6 +957,7 @@ fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
     fs::write(&config, "by hand\n").unwrap();
     assert_eq!(adopt(&["keep", "active", &config]), (true, String::new()));
     assert_fails_at("volume", &["empty", &format!("{root}/volume")]);
+    assert_fails_at("volume", &["release", "172.16.0.47", "24", &format!("{root}/volume")]);
     assert_fails_at("etc/drbd.d/r0.res", &["single", "mfs"]);
     assert_fails_at("etc/rc.local", &["boot", "/data"]);
     assert_fails_at(

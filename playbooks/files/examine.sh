@@ -42,6 +42,14 @@ file_matches() {
 	return 1
 }
 
+# is_mounted DIRECTORY: works like `mountpoint -q`, which is false for a file system that has shut
+# down after an I/O error.
+is_mounted() {
+	mountpoint -q "$1" && return
+	file_matches /proc/mounts -F " ${1%/} " && return
+	path_is -d "$1" && mountpoint -q "$1"
+}
+
 # has_entries DIRECTORY: succeeds if the directory exists and is not empty.
 has_entries() {
 	path_is -d "$1" || return 1

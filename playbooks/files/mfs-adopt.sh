@@ -113,7 +113,7 @@ end_keepalived() {
 # out on a busy master. Once keepalived has ended, nothing would move it back.
 release() {
 	vip=$1 prefix=$2 mount_point=$3
-	if ! mountpoint -q "$mount_point"; then
+	if ! is_mounted "$mount_point"; then
 		end_keepalived
 		here "$vip" | while read -r device address; do ip addr del "$address" dev "$device"; done
 		[ -z "$(here "$vip")" ] || fail "$vip cannot be removed from this standby"
@@ -139,7 +139,7 @@ pour() {
 	! has_entries "$1"
 }
 empty() {
-	! mountpoint -q "$1" || fail "$1 is mounted"
+	! is_mounted "$1" || fail "$1 is mounted"
 	aside=$1.before-mfsctl
 	{ mkdir -p "$aside" && echo "$1" >"$kept/emptied" && pour "$1" "$aside"; } || fail "$1 cannot be emptied into $aside"
 }
@@ -233,7 +233,7 @@ undo() {
 		systemctl -q disable mfs-ha mfs-ha-agent 2>/dev/null
 		systemctl stop mfs-ha mfs-ha-agent 2>/dev/null
 	fi
-	if path_is -s "$kept/address" && mountpoint -q "$mount_point"; then
+	if path_is -s "$kept/address" && is_mounted "$mount_point"; then
 		read -r device address <"$kept/address"
 		only_address "$device" "$address"
 	fi
@@ -259,14 +259,14 @@ undo() {
 	for file in /etc/drbd.d/*.res.before-mfsctl; do
 		! path_is -e "$file" || mv "$file" "${file%.before-mfsctl}"
 	done
-	if path_is -s "$kept/emptied" && ! mountpoint -q "$mount_point"; then
+	if path_is -s "$kept/emptied" && ! is_mounted "$mount_point"; then
 		read -r path <"$kept/emptied"
 		! path_is -d "$path.before-mfsctl" || { pour "$path.before-mfsctl" "$path" && rmdir "$path.before-mfsctl"; } ||
 			fail "$path.before-mfsctl cannot be put back into $path"
 	fi
 	systemctl daemon-reload
 	drbdadm adjust "$resource" >/dev/null 2>&1 || fail "drbdadm adjust $resource fails: run it there to see why"
-	if mountpoint -q "$mount_point"; then
+	if is_mounted "$mount_point"; then
 		rm -rf "$mount_point/.mfs-ha"
 		mute
 	fi
@@ -278,7 +278,7 @@ undo() {
 		[ "$unit=$active" != keepalived=active ] || systemctl start keepalived || fail 'the old keepalived does not start'
 	done <"$kept/units"
 	# Wait four adverts, so that the serving master is elected before its peer's keepalived starts.
-	if mountpoint -q "$mount_point"; then
+	if is_mounted "$mount_point"; then
 		interval=$(sed -n 's/^[[:space:]]*advert_int[[:space:]]*\([0-9]*\).*/\1/p' /etc/keepalived/keepalived.conf | head -n 1)
 		sleep $((${interval:-1} * 4 + 1))
 	fi

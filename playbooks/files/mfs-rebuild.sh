@@ -16,7 +16,7 @@ fail() {
 }
 
 stop() {
-	[ "$1" != standby ] || ! mountpoint -q "$mount_point" || fail 'this master has become the active one'
+	[ "$1" != standby ] || ! is_mounted "$mount_point" || fail 'this master has become the active one'
 
 	for unit in keepalived mfs-ha-agent mfs-ha mfs-warm; do
 		! systemctl -q is-enabled $unit 2>/dev/null || systemctl -q disable $unit || fail "$unit cannot be disabled"
@@ -26,7 +26,7 @@ stop() {
 	systemctl stop moosefs-master
 	[ -z "$(master_pids)" ] || fail 'mfsmaster does not stop'
 
-	! mountpoint -q "$mount_point" || umount "$mount_point" || fail "$mount_point cannot be unmounted"
+	! is_mounted "$mount_point" || umount "$mount_point" || fail "$mount_point cannot be unmounted"
 	modprobe -q drbd
 	drbdadm down "$resource" || fail "resource $resource cannot be taken down"
 	lvchange -q -ay "$vg/$lv" 2>/dev/null || :

@@ -14,14 +14,14 @@ now=$(date -u +%Y%m%dT%H%M%SZ)
 
 # resume_pair REASON: lets the HA agent serve again, and fails.
 resume_pair() {
-	! mountpoint -q "$mount_point" || umount "$mount_point"
+	! is_mounted "$mount_point" || umount "$mount_point"
 	systemctl start mfs-ha.service mfs-ha-agent.service keepalived.service && $mfs_ha come-back
 	rm -rf "$record"
 	fail "$1; this master serves from its volume again, and \`mfsctl start\` brings back the standby"
 }
 
 check_ready() {
-	mountpoint -q "$mount_point" || [ "$(recall phase)" = leaving ] || fail 'this master is no longer the active one'
+	is_mounted "$mount_point" || [ "$(recall phase)" = leaving ] || fail 'this master is no longer the active one'
 
 	existing=$directory
 	until path_is -d "$existing"; do existing=$(dirname "$existing"); done
