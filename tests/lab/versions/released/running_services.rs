@@ -10,6 +10,7 @@ use super::{
 };
 use crate::LabScenario;
 use crate::chaos::client::{RecorderRun, install_recorder};
+use crate::chaos::warm::enable_warm_standby;
 use crate::failover::switchover::serving_master;
 use crate::harness::LabWorld;
 use crate::recovery::restore::peer_of;
@@ -34,7 +35,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("earlier_release_runs_a_warm_standby_and_jobs", |w| {
         let earlier = build_earlier_release(w);
         let current = std::mem::replace(&mut w.program, earlier);
-        w.edit_inventory("ha: {", "ha: {warm_standby: yes, ");
+        enable_warm_standby(w);
         // The test restore needs memory beside the warm standby.
         w.boot_lab_with(&["--master-memory", "2048"]);
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
