@@ -87,6 +87,8 @@ pub struct LabWorld {
     pub program: PathBuf,
     /// Whether the lab existed before this test run and must be left running.
     is_attached: bool,
+    /// Whether a scenario has failed on this lab.
+    pub has_failed: bool,
     /// The host's wall clock and monotonic clock when the machines were last known to agree with
     /// the host.
     last_clock_sync: Mutex<(SystemTime, Instant)>,
@@ -191,6 +193,7 @@ impl LabWorld {
             inventory_file: source.display().to_string(),
             program: mfsctl_under_test(),
             is_attached: false,
+            has_failed: false,
             last_clock_sync: Mutex::new((SystemTime::now(), Instant::now())),
         };
         world.destroy_lab();
@@ -215,6 +218,7 @@ impl LabWorld {
             inventory_file: source,
             program: mfsctl_under_test(),
             is_attached: true,
+            has_failed: false,
             last_clock_sync: clock,
         }
     }
@@ -553,15 +557,20 @@ impl LabWorld {
     }
 
     /// Prints each node's DRBD state, addresses, failed units and recent journal, to explain a
-    /// failure.
+    /// failure. For a node that does not answer, it prints the end of the console log.
     pub fn print_node_diagnostics(&self) {
         let Some(lab) = &self.lab else { return };
         for node in lab.spec().nodes.iter().map(|n| n.name.clone()) {
             // Each command of the test is a login, so sshd's lines would crowd out all others.
             let command = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl \
-                           -b -n 2000 | grep -v ' sshd' | tail -n 40";
+                           -b -n 2000 | grep -v '[ /]sshd' | tail -n 40";
             let (code, text) = self.try_sh(&node, command, 30);
             eprintln!("---- {node} ({code})\n{text}");
+
+            if code != 0 {
+                let console = lab.console_log_path(&node).unwrap();
+                let _ = Command::new("tail").args(["-n", "60"]).arg(console).status();
+            }
         }
     }
 
@@ -578,7 +587,9 @@ impl LabWorld {
 
 impl Drop for LabWorld {
     fn drop(&mut self) {
-        if std::env::var_os("MFSCTL_TEST_KEEP").is_none() {
+        let keeps_lab = std::env::var_os("MFSCTL_TEST_KEEP")
+            .is_some_and(|which| which != "failed" || self.has_failed);
+        if !keeps_lab {
             if !self.is_attached {
                 self.destroy_lab();
             }

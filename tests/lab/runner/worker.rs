@@ -44,11 +44,10 @@ pub fn run_scenarios(test: &LabTest) -> ExitCode {
     world.variant = test.group.variant;
 
     let keeps_going = env_value("MFSCTL_TEST_KEEP_GOING").is_some();
-    let mut has_failed = false;
     let mut has_previous_passed = existing_lab().is_some();
     for (name, scenario) in &test.scenarios {
         if is_past_deadline() {
-            return if has_failed { ExitCode::FAILURE } else { ExitCode::from(OUT_OF_TIME) };
+            return if world.has_failed { ExitCode::FAILURE } else { ExitCode::from(OUT_OF_TIME) };
         }
 
         let begin = Instant::now();
@@ -60,7 +59,7 @@ pub fn run_scenarios(test: &LabTest) -> ExitCode {
         );
 
         if !has_passed {
-            has_failed = true;
+            world.has_failed = true;
             world.print_node_diagnostics();
             if !(keeps_going && has_previous_passed) {
                 break;
@@ -68,7 +67,7 @@ pub fn run_scenarios(test: &LabTest) -> ExitCode {
         }
         has_previous_passed = has_passed;
     }
-    ExitCode::from(u8::from(has_failed))
+    ExitCode::from(u8::from(world.has_failed))
 }
 
 /// Prints the result and the duration of a scenario, and appends them to `durations.tsv`.
