@@ -1,1 +1,1 @@
-# Generation of these scripts: 67
+# Generation of these scripts: 69

@@ -19,6 +19,7 @@ use failover_core::WitnessVerb;
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::{LocalMachine, config, find_mount_source, uptime_ms};
+use crate::memory_protection::protect_mfsmaster;
 use crate::metadata::new_chunks::{self, CreatedChunk};
 use crate::metadata::{self, MetadataEnvironment, QuarantineDirectory};
 use crate::preload::{self, StartKind};
@@ -354,6 +355,7 @@ pub fn exec_master(settings: &HaSettings) -> String {
 
     let start = preload::prepare_start(settings, StartKind::Cold);
     start.record_process(std::process::id());
+    protect_mfsmaster(&settings.master_cfg, std::process::id());
 
     let words = [&start.command_prefix[..], std::slice::from_ref(&settings.master_bin)].concat();
     let mut master = Command::new(&words[0]);

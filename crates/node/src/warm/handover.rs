@@ -20,6 +20,7 @@ use super::process::WarmProcess;
 use super::requirements;
 use crate::files;
 use crate::machine::{self, config};
+use crate::memory_protection::protect_mfsmaster;
 use crate::metadata::changes::{self, ChangeSequence};
 use crate::metadata::{self, base, corrections, sessions};
 use crate::settings::{HaSettings, LAST_CORRECTION_FILE};
@@ -250,9 +251,6 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
         .ok_or("mfsmaster's unit has no cgroup of version 2")?;
     let cgroup_procs = settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs");
 
-    // mfsmaster applies this setting only at its start, when the warm process had it turned off.
-    let is_oom_exempt = config::read_config_value(&settings.master_cfg, "DISABLE_OOM_KILLER")
-        .is_none_or(|value| value == "1");
     let unit_oom_score = fs::read(proc_file(requester, "oom_score_adj"))?;
     let nice = config::read_config_value(&settings.master_cfg, "NICE_LEVEL")
         .and_then(|level| level.parse().ok())
@@ -262,9 +260,7 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
         fs::write(&cgroup_procs, format!("{member}\n"))?;
         // mfsmaster, too, runs on without these where the system does not permit them.
         let _ = fs::write(proc_file(member, "oom_score_adj"), &unit_oom_score);
-        if is_oom_exempt {
-            let _ = fs::write(proc_file(member, "oom_score_adj"), "-1000\n");
-        }
+        protect_mfsmaster(&settings.master_cfg, member);
         let _ = setpriority_process(Pid::from_raw(member.cast_signed()), nice);
     }
     Ok(())
