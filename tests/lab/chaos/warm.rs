@@ -90,11 +90,20 @@ fn power_cut_after(
 
 /// Sets the active master's clock to shortly before the full hour, and cuts its power as soon as it
 /// has rotated its changelogs. The boot corrects the clock.
+///
+/// The previous hour passes first, and its save reaches the disk as it would within a real hour.
+/// Otherwise a power cut soon after a real full hour would destroy two saves.
 fn at_the_full_hour(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     let rotate = "cd /data/drbd/mfs; current=$(stat -c %i changelog.0.mfs); date -s @$((($(date \
                   +%s) + 9) / 3600 * 3600 + 3598)); until [ \"$(stat -c %i changelog.1.mfs)\" = \
                   $current ]; do sleep 0.05; done";
+    let complete_previous_hour = format!(
+        "save=/data/drbd/mfs/metadata.mfs.back; old=$(stat -c %i $save); {rotate}; until find $save \
+         ! -inum $old | grep -q .; do sleep 0.2; done; sync $save"
+    );
+
     expect_warm_promotion(runner, &roles.standby, || {
+        runner.sh(&roles.active, &complete_previous_hour)?;
         runner.sh(&roles.active, rotate)?;
         active_power_cut(runner, roles)
     })
