@@ -1,1 +1,1 @@
-# Generation of these scripts: 69
+# Generation of these scripts: 70

@@ -1,15 +1,12 @@
-//! Keeps a daemon running on a machine that is out of memory. The entry points are
-//! [`protect_this_process`] and [`protect_mfsmaster`].
+//! Keeps a daemon running on a machine that is out of memory. The entry point is
+//! [`protect_this_process`].
 
 use std::fs;
-use std::path::Path;
 use std::process::Child;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, getrlimit};
-
-use crate::machine::config;
 
 static IS_EXEMPT_FROM_OOM_KILLER: AtomicBool = AtomicBool::new(false);
 
@@ -27,17 +24,6 @@ pub fn protect_this_process() {
     // Later memory is locked only when it is used, because each thread reserves 2 MiB for its
     // stack. Linux before 4.4 refuses this.
     let _ = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT);
-}
-
-/// Applies `DISABLE_OOM_KILLER` in `master_cfg` to process `pid`, as far as the machine permits.
-///
-/// mfsmaster cannot be relied on for that. MooseFS 3.0 tries only after it has dropped its
-/// privileges, and a warm process has started with the setting turned off.
-pub fn protect_mfsmaster(master_cfg: &Path, pid: u32) {
-    let setting = config::read_config_value(master_cfg, "DISABLE_OOM_KILLER");
-    if setting.is_none_or(|value| value == "1") {
-        let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "-1000\n");
-    }
 }
 
 /// Removes the exemption from the OOM killer that a child process has inherited. Memory locks are

@@ -19,7 +19,6 @@ use failover_core::WitnessVerb;
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::{LocalMachine, config, find_mount_source, uptime_ms};
-use crate::memory_protection::protect_mfsmaster;
 use crate::metadata::new_chunks::{self, CreatedChunk};
 use crate::metadata::{self, MetadataEnvironment, QuarantineDirectory};
 use crate::preload::{self, StartKind};
@@ -355,7 +354,7 @@ pub fn exec_master(settings: &HaSettings) -> String {
 
     let start = preload::prepare_start(settings, StartKind::Cold);
     start.record_process(std::process::id());
-    protect_mfsmaster(&settings.master_cfg, std::process::id());
+    apply_oom_setting(&settings.master_cfg, std::process::id());
 
     let words = [&start.command_prefix[..], std::slice::from_ref(&settings.master_bin)].concat();
     let mut master = Command::new(&words[0]);
@@ -369,6 +368,17 @@ pub fn exec_master(settings: &HaSettings) -> String {
         master.stderr(pipe);
     }
     master.exec().to_string()
+}
+
+/// Applies `DISABLE_OOM_KILLER` in `master_cfg` to process `pid`, as far as the machine permits.
+///
+/// mfsmaster cannot be relied on for that. MooseFS 3.0 tries only after it has dropped its
+/// privileges, and a warm process has started with the setting turned off.
+pub fn apply_oom_setting(master_cfg: &Path, pid: u32) {
+    let setting = config::read_config_value(master_cfg, "DISABLE_OOM_KILLER");
+    if setting.is_none_or(|value| value == "1") {
+        let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "-1000\n");
+    }
 }
 
 #[cfg(test)]

@@ -20,10 +20,10 @@ use super::process::WarmProcess;
 use super::requirements;
 use crate::files;
 use crate::machine::{self, config};
-use crate::memory_protection::protect_mfsmaster;
 use crate::metadata::changes::{self, ChangeSequence};
 use crate::metadata::{self, base, corrections, sessions};
 use crate::settings::{HaSettings, LAST_CORRECTION_FILE};
+use crate::start::apply_oom_setting;
 
 /// The most bytes of changes that are read from the volume before the warm process must take them.
 const MAX_BACKLOG_BYTES: usize = 1 << 20;
@@ -260,7 +260,7 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
         fs::write(&cgroup_procs, format!("{member}\n"))?;
         // mfsmaster, too, runs on without these where the system does not permit them.
         let _ = fs::write(proc_file(member, "oom_score_adj"), &unit_oom_score);
-        protect_mfsmaster(&settings.master_cfg, member);
+        apply_oom_setting(&settings.master_cfg, member);
         let _ = setpriority_process(Pid::from_raw(member.cast_signed()), nice);
     }
     Ok(())
