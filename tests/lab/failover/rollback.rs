@@ -62,7 +62,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         snapshot.restore(w);
 
         pair.wait_until_settled(w);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
         assert!(
             agent_journal(w, &pair.standby)
                 .contains("the system disk of this node was rolled back")
@@ -87,7 +87,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             TIMEOUT_SECS,
         );
         pair.wait_until_settled(w);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
         assert!(agent_journal(w, &pair.standby).contains("at least 4 KiB differ"));
     }),
     ("power_cut_and_reboot_of_the_standby_need_no_full_resync", |w| {
@@ -207,7 +207,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         w.wait_until(&pair.active, "mfs-ha await serving 5", TIMEOUT_SECS);
         apply_remedy(w, "master-rolled-back");
         pair.wait_until_settled(w);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
     }),
     ("changes_after_the_snapshots_of_both_disks_come_back_from_a_metalogger", |w| {
         let pair = MasterPair::observe(w);
@@ -231,7 +231,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         w.wait_until(&pair.active, "drbd | grep ds:UpToDate/Outdated", 60);
         restore_chosen_source(w, &list_restore_sources(w), &[]);
         pair.wait_until_settled(w);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
     }),
     ("forced_failover_replaces_the_only_current_master_after_its_rollback", |w| {
         let pair = MasterPair::observe(w);
@@ -250,7 +250,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         .assert_exit(0);
         pair.wait_until_settled(w);
         assert_eq!(active_master(w), pair.standby);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
     }),
     ("operator_discards_a_rolled_back_disk_that_is_not_provably_older", |w| {
         let pair = MasterPair::observe(w);
@@ -272,7 +272,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         w.sh(&pair.active, "mfs-ha rollback discard I-ACCEPT-THE-LOSS");
         pair.wait_until_settled(w);
         assert_eq!(active_master(w), pair.standby);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
     }),
     ("kept_disk_replaces_that_of_a_peer_that_was_not_rolled_back", |w| {
         let pair = MasterPair::observe(w);
@@ -305,7 +305,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         )
         .assert_exit(0);
         pair.wait_until_settled(w);
-        assert_recovered_to_snapshot(w, &pair);
+        assert_recovered_to_snapshot(w);
     }),
 ];
 
@@ -409,7 +409,7 @@ fn roll_back_standby_and_assert_repair(w: &LabWorld, pair: &MasterPair, disks: &
     write_files(w, SNAPSHOT_AGE_SECS);
     snapshot.restore(w);
     pair.wait_until_settled(w);
-    assert_copies_are_equal(w, pair);
+    assert_copies_are_equal(w);
     let journal = agent_journal(w, &pair.standby);
     assert!(journal.contains("was rolled back"), "the rollback is not reported:\n{journal}");
     w.wait_until_healthy(TIMEOUT_SECS);
@@ -459,8 +459,8 @@ fn write_files_to_be_lost(w: &LabWorld, seconds: u64) {
 /// Asserts that both copies are equal, that the client can write, that the files from before the
 /// snapshot exist, and that the cluster becomes healthy.
 #[track_caller]
-fn assert_recovered_to_snapshot(w: &LabWorld, pair: &MasterPair) {
-    assert_copies_are_equal(w, pair);
+fn assert_recovered_to_snapshot(w: &LabWorld) {
+    assert_copies_are_equal(w);
     write_files(w, 0);
     assert_acknowledged_files_exist(w);
     w.wait_until_healthy(TIMEOUT_SECS);
@@ -469,10 +469,12 @@ fn assert_recovered_to_snapshot(w: &LabWorld, pair: &MasterPair) {
 /// Compares the masters' backing disks with DRBD's online verification, and asserts that no block
 /// differs.
 #[track_caller]
-fn assert_copies_are_equal(w: &LabWorld, pair: &MasterPair) {
+fn assert_copies_are_equal(w: &LabWorld) {
+    let pair = MasterPair::observe(w);
+
     // The end of one of the standby's own slices would be taken for the end of this verification.
     w.wait_until(&pair.standby, "! test -e /var/lib/mfs-ha/unverified", TIMEOUT_SECS);
-    w.sh(&pair.active, "dmesg -C && drbdadm verify mfs");
+    w.sh(&pair.active, "dmesg -C && drbdadm -- --start=0s verify mfs");
     w.wait_until(
         &pair.active,
         &format!("dmesg | grep -q 'Online verify *done' && {DRBD_CONNECTED_AND_IN_SYNC}"),
