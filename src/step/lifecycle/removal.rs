@@ -204,8 +204,10 @@ fn plan_stop_replication(view: &StepView) -> StepOutcome {
     let mut actions = Vec::new();
     let mount_point = &cluster.mount_point;
     if facts.mounts.mounted_at(mount_point).is_some_and(|m| m.source == cluster.drbd.device) {
-        let unmount = HostAction::run(format!("unmount {mount_point}"), ["umount", mount_point]);
-        actions.push(unmount.only_if("it is still mounted", ["mountpoint", "-q", mount_point]));
+        actions.push(HostAction::run(
+            format!("unmount {mount_point}"),
+            daemon::script_command(filesystem::UNMOUNT_SCRIPT, &[mount_point]),
+        ));
     }
     if is_drbd_resource_up(view) {
         let name = &cluster.drbd.resource;

@@ -15,6 +15,7 @@ use crate::inventory::model::{Node, NodeRole};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::moosefs::daemon::{self, script_command};
 use crate::step::moosefs::daemon_config;
+use crate::step::storage::filesystem::UNMOUNT_SCRIPT;
 use crate::step::{ClusterState, HostAction, StepDefinition, StepOutcome, StepView, facts_of};
 
 pub const STEPS: &[StepDefinition] = &[
@@ -48,10 +49,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(900);
 /// means the same if a power cut brings it back. The script avoids `sync`, which waits for every
 /// disk.
 const DELETE_RECORD_SCRIPT: &str = r#"[ ! -e "$1" ] || { : >"$1" && dd if=/dev/null of="$1" conv=notrunc,fsync 2>/dev/null && rm -f -- "$1"; }"#;
-/// Unmounts `$1`, and succeeds once nothing is mounted there. The chunkserver releases the
-/// directory a few seconds after its reload. The script avoids `mountpoint`, which reports no mount
-/// if XFS has shut down after errors.
-const UNMOUNT_SCRIPT: &str = r#"! grep -qF " $1 " /proc/mounts || umount "$1""#;
 
 /// How far the removal of a node or a disk has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -357,6 +354,7 @@ fn plan_unmount_removed_disks(view: &StepView) -> StepOutcome {
     let left = disks
         .map(|disk| &disk.path)
         .filter(|path| departure.stage(Some(path)) == Some(DepartureStage::Left));
+    // The chunkserver releases a directory a few seconds after its reload.
     let detach = |path: &String| {
         HostAction::poll(
             format!("unmount {path}"),

@@ -150,6 +150,16 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "seq 100000 | cmp - /mnt/mfs/kept/numbers");
         w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_nothing_to_do();
     }),
+    ("cluster_is_removed_although_a_chunk_disk_has_shut_down", |w| {
+        w.sh("cs", "sync && xfs_io -x -c shutdown /mnt/mfs1");
+
+        w.mfsctl(&["remove-cluster", "--yes"], 600).assert_exit(0);
+
+        assert_cluster_removed(w);
+        w.sh("cs", "! grep /mnt/mfs1 /proc/mounts");
+        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.sh("cl", "seq 100000 | cmp - /mnt/mfs/kept/numbers");
+    }),
     ("delete_data_removes_the_cluster_permanently", |w| {
         let words = ["remove-cluster", "--delete-data", "small", "--yes"];
         run_and_kill_when(w, &words, &|done| {

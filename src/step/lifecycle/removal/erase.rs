@@ -37,9 +37,6 @@ rm -rf --one-file-system -- [0-9A-F][0-9A-F] .chunkdb* && rm -f .lock .metaid"#;
 /// Deletes the files that a metalogger and a chunkserver keep in their working directory `$1`.
 const DELETE_DAEMON_STATE: &str =
     r#"rm -f -- "$1"/*_ml* "$1"/*_ml_back* "$1"/chunkserverid.mfs "$1"/csstats.mfs"#;
-/// Unmounts `$1` if it is mounted. It is retried, because another process may still use the
-/// directory after the chunkserver has stopped.
-const UNMOUNT: &str = r#"! mountpoint -q "$1" || umount "$1""#;
 /// Deleting a large data directory takes a long time.
 const DELETE_CHUNKS_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -71,9 +68,10 @@ fn disk_removal_actions(view: &StepView, disk: &ChunkDisk) -> Vec<HostAction> {
     let formatted_by_mfsctl = filesystem::is_formatted_by_mfsctl(view.node, disk, facts);
     let mut actions = Vec::new();
     if formatted_by_mfsctl && mounted {
+        // Another process may still use the directory after the chunkserver has stopped.
         actions.push(HostAction::poll(
             format!("unmount {path}"),
-            script_command(UNMOUNT, &[path]),
+            script_command(filesystem::UNMOUNT_SCRIPT, &[path]),
             Duration::from_secs(2),
             Duration::from_secs(60),
         ));
