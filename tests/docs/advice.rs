@@ -18,7 +18,6 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("volumes-lost", "a person accepts the loss; group rebuild-volumes runs it"),
     ("drbd-unconfigured", "seen for a moment only; drbd-down has the same command"),
     ("drbd-disk-failed", "no disk of the lab fails; drbd-down has the same command"),
-    ("changelog-torn", "it saves what is there; mfsmaster's next store ends the finding"),
     ("changelog-endless", "needs a release with that error; group rolling-upgrade runs it"),
     ("master-packages-differ", "needs packages of two versions; group rolling-upgrade runs it"),
     ("witnesses-few", "the inventory needs more nodes first"),

@@ -207,11 +207,10 @@ mod tests {
     #[test]
     fn incomplete_last_changelog_line_is_trimmed_before_a_start() {
         let trim = DROP_IN.split('\'').nth(1).unwrap().replace("$$", "$");
-        assert!(
-            DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", moosefs_layout::DATA_DIR))
-        );
+        assert!(DROP_IN.ends_with(&format!("' trim {}\n", moosefs_layout::DATA_DIR)));
 
-        let log = tempfile::NamedTempFile::new().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let logs = [0, 1, 50].map(|age| directory.path().join(format!("changelog_ml.{age}.mfs")));
         for (before, runs, after) in [
             ("1: A\n2: B\n", false, "1: A\n2: B\n"),
             ("1: A\n2: B", false, "1: A\n"),
@@ -219,12 +218,16 @@ mod tests {
             ("1", false, ""),
             ("1: A\n2: B", true, "1: A\n2: B"),
         ] {
-            std::fs::write(&log, before).unwrap();
+            for log in &logs {
+                std::fs::write(log, before).unwrap();
+            }
             crate::fact::testing::run_shell(&format!(
                 "pidof() {{ {runs}; }}; set -- {}; {trim}",
-                log.path().display()
+                directory.path().display()
             ));
-            assert_eq!(std::fs::read_to_string(&log).unwrap(), after, "{before:?}");
+            for log in &logs {
+                assert_eq!(std::fs::read_to_string(log).unwrap(), after, "{log:?}: {before:?}");
+            }
         }
     }
 

@@ -210,6 +210,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "rm /mnt/mfs/behind/1 /mnt/mfs/behind/2 && sleep 2");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
+    // This remains if the changelogs are rotated while the disk is full.
+    ("rotated_changelog_of_a_metalogger_ends_with_an_incomplete_line", |w| {
+        w.sh(&standby_master(w), "printf '96: 1798837171|CRE' >>/var/lib/mfs/changelog_ml.1.mfs");
+        apply_remedy(w, "changelog-torn");
+        wait_until_only_findings(w, PERMANENT_FINDINGS);
+    }),
     ("virtual_ip_and_mfsmaster_on_different_nodes", |w| {
         let active = active_master(w);
         let standby = standby_master(w);
