@@ -458,6 +458,13 @@ impl LabWorld {
         text
     }
 
+    /// Makes a client's next reads come from the chunkservers. Otherwise it keeps the contents of
+    /// unchanged files for as long as the same mfsmaster runs.
+    #[track_caller]
+    pub fn drop_page_cache(&self, client: &str) {
+        self.sh(client, "echo 1 >/proc/sys/vm/drop_caches");
+    }
+
     /// Runs a shell command as root on a node, and returns its exit code and its stdout followed by
     /// its stderr. The code is -1 on a timeout. The command may call the function of
     /// [`DRBD_SHELL_FUNCTION`].

@@ -78,6 +78,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             w.lab().boot(node).unwrap();
         }
         wait_until_only_findings(w, PERMANENT_FINDINGS);
+        w.drop_page_cache("cl");
         w.sh("cl", "cd /mnt/mfs && sha256sum -c --quiet /root/sums");
     }),
 ];

@@ -111,7 +111,8 @@ pub const SCENARIOS: &[LabScenario] = &[
 #[track_caller]
 fn run_and_read_back(w: &LabWorld, command: &str) {
     w.mfsctl(&command.split(' ').collect::<Vec<_>>(), TIMEOUT_SECS).assert_exit(0);
-    w.sh(READER_NODE, "echo 1 >/proc/sys/vm/drop_caches && seq 100000 | cmp - /mnt/mfs/numbers");
+    w.drop_page_cache(READER_NODE);
+    w.sh(READER_NODE, "seq 100000 | cmp - /mnt/mfs/numbers");
 }
 
 /// Asserts that an mfsctl command changes the output of the shell command `probe` on `node`.

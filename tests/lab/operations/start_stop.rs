@@ -377,6 +377,7 @@ fn assert_cluster_stopped(w: &LabWorld) {
 fn assert_files_unchanged(w: &LabWorld) {
     let sums = w.sh("cl1", "cat /root/sums");
     for client in ["cl1", "cl2"] {
+        w.drop_page_cache(client);
         let (code, text) = w.try_sh_with_input(
             client,
             "cd /mnt/mfs && sha256sum -c --quiet -",

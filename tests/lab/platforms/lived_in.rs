@@ -15,7 +15,8 @@ const PROVISION: &[&str] = &["provision", "--yes"];
 const NODES: [&str; 6] = ["m1", "m2", "cs1", "cs2", "cl1", "cl2"];
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1200;
-const VERIFY_CHECKSUM: &str = "cd /mnt/mfs && sha256sum -c /root/sum";
+const VERIFY_CHECKSUM: &str =
+    "echo 1 >/proc/sys/vm/drop_caches && cd /mnt/mfs && sha256sum -c /root/sum";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("machines_have_their_quirks", |w| {

@@ -300,6 +300,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 "  {node} was cut off power and all is healthy {:.0} s later",
                 begin.elapsed().as_secs_f64()
             );
+            w.drop_page_cache("node6");
             w.wait_until("node6", "cd /mnt/mfs && sha256sum -c --quiet /root/data.sum", 180);
 
             let standby = if node == "node1" { "node1" } else { "node2" };

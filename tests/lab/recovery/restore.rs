@@ -414,6 +414,7 @@ pub fn write_files(w: &LabWorld, set: &str) {
 
 /// Waits until the files that [`write_files`] wrote for `set` can be read with the right checksums.
 pub fn verify_files(w: &LabWorld, set: &str) {
+    w.drop_page_cache("cl");
     w.wait_until(
         "cl",
         &format!("timeout 60 sh -c 'cd /mnt/mfs/{set} && sha256sum -c --quiet /root/sums.{set}'"),
