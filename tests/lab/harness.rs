@@ -462,7 +462,7 @@ impl LabWorld {
     /// unchanged files for as long as the same mfsmaster runs.
     #[track_caller]
     pub fn drop_page_cache(&self, client: &str) {
-        self.sh(client, "echo 1 >/proc/sys/vm/drop_caches");
+        self.sh(client, "echo 3 >/proc/sys/vm/drop_caches");
     }
 
     /// Runs a shell command as root on a node, and returns its exit code and its stdout followed by

@@ -580,7 +580,8 @@ fn write_files(w: &LabWorld, seconds: u64) {
 #[track_caller]
 fn assert_acknowledged_files_exist(w: &LabWorld) {
     let names = w.sh(WRITER, "cat /root/acknowledged");
-    let script = "echo 3 >/proc/sys/vm/drop_caches && cd /mnt/mfs/files || exit
+    w.drop_page_cache(READER);
+    let script = "cd /mnt/mfs/files || exit
         while read -r name; do
             read -r content <$name && [ \"$content\" = $name ] || echo $name
         done";

@@ -47,11 +47,8 @@ pub fn assert_survives_power_cut(w: &LabWorld, lost: &str, survivor: &str) {
     );
     w.sh(survivor, "mfs-ha await serving 5");
 
-    let (code, text) = w.try_sh(
-        "cl",
-        "echo 3 >/proc/sys/vm/drop_caches && sha256sum -c --quiet /root/checksums",
-        TIMEOUT_SECS,
-    );
+    w.drop_page_cache("cl");
+    let (code, text) = w.try_sh("cl", "sha256sum -c --quiet /root/checksums", TIMEOUT_SECS);
     assert!(code == 0, "files are lost without {lost}: {text}");
 
     w.lab().boot(lost).unwrap();

@@ -97,9 +97,8 @@ pub const SCENARIOS: &[LabScenario] = &[
                  moosefs-chunkserver"
             ),
         );
-        let read = "echo 3 >/proc/sys/vm/drop_caches; cat /mnt/mfs/stale >/dev/null 2>&1 \
-                    </dev/null &";
-        w.sh("cl", read);
+        w.drop_page_cache("cl");
+        w.sh("cl", "cat /mnt/mfs/stale >/dev/null 2>&1 </dev/null &");
         w.wait_until("cl", "mfsfileinfo /mnt/mfs/stale | grep INVALID", 120);
         wait_until_finding_is_gone(w, "chunks-counting", 300);
 

@@ -189,9 +189,12 @@ pub fn ensure_writer_runs(w: &LabWorld) {
 /// Stops the writer, asserts that it saw no error and that every file matches its checksum, and
 /// restarts it. Returns the number of files.
 pub fn verify_written_files(w: &LabWorld) -> u64 {
-    let check = r#"touch /root/stop; while systemctl is-active -q writer; do sleep 1; done
-cat /root/errors 2>/dev/null; cd /mnt/mfs && sed 's/ / */' /root/sums | sha256sum -c --quiet && wc -l </root/sums"#;
+    w.sh("cl", "touch /root/stop");
+    w.wait_until("cl", "! systemctl is-active -q writer", 120);
     w.drop_page_cache("cl");
+
+    let check = "cat /root/errors 2>/dev/null
+        cd /mnt/mfs && sed 's/ / */' /root/sums | sha256sum -c --quiet && wc -l </root/sums";
     let (code, text) = w.try_sh("cl", check, 300);
     assert!(code == 0, "{text}");
     let number = text.trim().parse().unwrap_or_else(|_| panic!("the client saw errors: {text}"));

@@ -137,7 +137,8 @@ fn write_checksummed_files(w: &LabWorld) {
 #[track_caller]
 fn verify_checksums(w: &LabWorld, node: &str) {
     let sums = w.sh("c1", "cat /root/sums");
-    let line = "echo 3 >/proc/sys/vm/drop_caches; cd /mnt/mfs/kept && sha256sum -c --quiet";
+    w.drop_page_cache(node);
+    let line = "cd /mnt/mfs/kept && sha256sum -c --quiet";
     let (code, text) = w.try_sh_with_input(node, line, sums.as_bytes(), 120);
     assert!(code == 0, "{node}: exit {code}: {text}");
 }
