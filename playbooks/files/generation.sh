@@ -1,1 +1,1 @@
-# Generation of these scripts: 70
+# Generation of these scripts: 71

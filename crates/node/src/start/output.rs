@@ -3,10 +3,11 @@
 //!
 //! In the foreground, mfsmaster repeats each syslog message on standard error. But some reasons for
 //! a failed start appear only there. So it goes to a pipe, which the HA agent reads during the
-//! start. Afterwards mfsmaster's writes fail, which it ignores.
+//! start. Afterwards the pipe fills up, and further messages are dropped.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
@@ -56,7 +57,18 @@ impl StartOutput {
 
 /// Opens the pipe for mfsmaster. Returns `None` if nobody reads it, as in a start by hand.
 pub fn open_for_master(settings: &HaSettings) -> Option<File> {
-    File::options().write(true).custom_flags(PIPE_FLAGS).open(pipe_path(settings)).ok()
+    let pipe = File::options().write(true).custom_flags(PIPE_FLAGS).open(pipe_path(settings));
+    reopen_as_stderr(&pipe.ok()?).ok()
+}
+
+/// Opens `pipe` again so that a write never blocks, and never fails with `EPIPE`: the new file also
+/// counts as a reader.
+///
+/// MooseFS 3.0 logs a stall before it checks why `poll` has failed, so it sees the error of that
+/// write instead. It continues after `EAGAIN`, but exits after `EPIPE`.
+pub fn reopen_as_stderr(pipe: &impl AsRawFd) -> io::Result<File> {
+    let path = format!("/proc/self/fd/{}", pipe.as_raw_fd());
+    File::options().read(true).write(true).custom_flags(PIPE_FLAGS).open(path)
 }
 
 fn pipe_path(settings: &HaSettings) -> PathBuf {

@@ -20,6 +20,7 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, waitpi
 
 use crate::machine::{LocalMachine, config, uptime_ms};
 use crate::settings::HaSettings;
+use crate::start::output::reopen_as_stderr;
 
 /// The name of the saved metadata in the staging directory.
 pub const STAGED_METADATA: &str = "metadata.mfs.back";
@@ -117,7 +118,8 @@ impl WarmProcess {
             .write(true)
             .custom_flags(PIPE_FLAGS)
             .open(directory.join("feed"))?;
-        let (output_pipe, output_writer) = io::pipe()?;
+        let (output_pipe, _) = io::pipe()?;
+        let output_writer = reopen_as_stderr(&output_pipe)?;
         fcntl_setfl(&output_pipe, OFlags::NONBLOCK).map_err(io::Error::from)?;
 
         std::env::set_current_dir(directory)?;
@@ -230,7 +232,7 @@ impl WarmProcess {
         }
         let status = self.wait(WaitOptions::NOHANG | WaitOptions::UNTRACED);
 
-        // The process would block if nobody read its output.
+        // A full pipe would drop the later messages.
         let _ = self.output_pipe.read_to_end(&mut self.output);
         self.output.drain(..self.output.len().saturating_sub(MAX_KEPT_OUTPUT));
 

@@ -181,6 +181,22 @@ fn a_promoted_master_has_the_process_attributes_of_a_cold_one() {
     }
 }
 
+/// MooseFS 3.0 logs a stall of five seconds before it looks at the `errno` of an interrupted `poll`.
+#[test]
+fn a_promoted_master_survives_a_signal_during_a_stall() {
+    let (mut pair, _mfsmaster) = WarmPair::warm();
+    pair.stop_active(Signal::KILL);
+    let pid = pair.promote().unwrap();
+    pair.sh("touch mnt/before");
+
+    let fill_stderr = format!("! dd if=/dev/zero of=/proc/{pid}/fd/2 bs=1 count=2M oflag=nonblock");
+    pair.sh(&fill_stderr);
+    pair.sh(&format!("kill -STOP {pid}; sleep 6; kill -CHLD {pid}; kill -CONT {pid}; sleep 3"));
+
+    assert!(is_running(pid));
+    pair.sh("touch mnt/after");
+}
+
 #[test]
 fn the_load_time_includes_the_files_that_were_created_since_the_last_save() {
     let mfsmaster = RealMfsmaster::find_all().remove(0);
