@@ -38,20 +38,15 @@ pub fn check_node(
             "{} with an incomplete line, the first is {first}",
             format_count(checkup.torn_changelogs.len(), "finished changelog ends")
         );
-        let fix = if checkup.torn_changelogs.iter().all(|path| path.contains("/changelog_ml.")) {
-            "check the free space on the node, then run `systemctl restart moosefs-metalogger`, \
-             which removes the incomplete line and downloads the metadata again"
+        let expected = "every finished changelog ends with a complete line";
+        if checkup.torn_changelogs.iter().all(|path| path.contains("/changelog_ml.")) {
+            let fix = "check the free space on the node, then run `systemctl restart \
+                       moosefs-metalogger`, which removes the incomplete line and downloads the \
+                       metadata again";
+            findings.add_with_fix(&pair::CHANGELOG_TORN, &node.name, message, expected, fix);
         } else {
-            "run `mfsctl backup-meta` before any restart of the master; `mfsctl restore-meta \
-             --list` shows the newest version that each copy can restore"
-        };
-        findings.add_with_fix(
-            &pair::CHANGELOG_TORN,
-            &node.name,
-            message,
-            "every finished changelog ends with a complete line",
-            fix,
-        );
+            findings.add(&pair::CHANGELOG_TORN, &node.name, message, expected);
+        }
     }
 
     let saved = context

@@ -370,9 +370,7 @@ fn plan_unmount_removed_disks(view: &StepView) -> StepOutcome {
 mod tests {
     use super::*;
     use crate::inventory::model::ChunkDisk;
-    use crate::step::testing::{
-        StepFixture, planned_actions, render_outcome, run_locally, step_planner,
-    };
+    use crate::step::testing::{StepFixture, planned_actions, render_outcome, step_planner};
 
     fn node3_request(disk: Option<&str>, target_stage: Option<DepartureStage>) -> DepartureRequest {
         DepartureRequest { node: "node3".into(), disk: disk.map(str::to_owned), target_stage }
@@ -504,19 +502,6 @@ mod tests {
         apply_request_to_facts(world.facts_mut("node3"), &node3_request(None, None));
         assert_eq!(recorded_departures(world.facts_mut("node3")), DepartureRecord::default());
         assert!(matches!(world.plan("node3", plan_check_not_removed), StepOutcome::Unchanged(_)));
-    }
-
-    #[test]
-    fn unmount_script_relies_on_proc_mounts() {
-        let run_unmount = |path: &str| {
-            let out = run_locally(&script_command(
-                &format!("umount() {{ echo \"unmounts $1\"; }}\n{UNMOUNT_SCRIPT}"),
-                &[path],
-            ));
-            (out.status.success(), String::from_utf8(out.stdout).unwrap())
-        };
-        assert_eq!(run_unmount("/proc"), (true, "unmounts /proc\n".to_owned()));
-        assert_eq!(run_unmount("/proc/nothing"), (true, String::new()));
     }
 
     #[test]

@@ -56,8 +56,21 @@ mod tests {
     use crate::step::moosefs::daemon::script_command;
     use crate::step::testing::{
         StepFixture, action_titles, planned_actions, render_outcome, render_outcome_briefly,
-        run_with_stubs, step_planner,
+        run_locally, run_with_stubs, step_planner,
     };
+
+    #[test]
+    fn unmount_script_relies_on_proc_mounts() {
+        let run_unmount = |path: &str| {
+            let out = run_locally(&script_command(
+                &format!("umount() {{ echo \"unmounts $1\"; }}\n{UNMOUNT_SCRIPT}"),
+                &[path],
+            ));
+            (out.status.success(), String::from_utf8(out.stdout).unwrap())
+        };
+        assert_eq!(run_unmount("/proc"), (true, "unmounts /proc\n".to_owned()));
+        assert_eq!(run_unmount("/proc/nothing"), (true, String::new()));
+    }
 
     #[test]
     fn mount_point_is_created_on_both_masters() {
