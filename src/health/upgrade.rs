@@ -671,6 +671,29 @@ mod tests {
     }
 
     #[test]
+    fn upgrade_resumes_while_the_restarted_chunkserver_registers() {
+        let mut fixture = UpgradeFixture::healthy();
+        let master_report = fixture.report.master_report_mut();
+        master_report.chunkservers[0].maintenance = MaintenanceMode::On;
+        master_report.chunks.progress.connecting = true;
+        master_report.chunks.all.undergoal = 4;
+        fixture.interrupted_chunkserver = Some("node3");
+        let failed = |fixture: &UpgradeFixture| fixture.failed_checks(UpgradePart::Chunkservers).0;
+
+        fixture.set_all_installed("node4", "3.0.118-1");
+        assert_eq!(failed(&fixture), ["chunks-safe"], "the old packages are installed");
+
+        fixture.set_all_installed("node3", "3.0.118-1");
+        assert!(failed(&fixture).is_empty(), "the new version is running");
+
+        fixture.releases_mut("node3").processes[0].runs_installed_binary = false;
+        assert_eq!(failed(&fixture), ["chunks-safe"], "the old version is still running");
+
+        fixture.releases_mut("node3").processes.clear();
+        assert!(failed(&fixture).is_empty(), "it started after the node was probed");
+    }
+
+    #[test]
     fn goal_1_may_be_accepted_and_moosefs_4_is_never_downgraded() {
         let mut fixture = UpgradeFixture::healthy();
         fixture.report.master_report_mut().chunks.all.single_copy = 3;

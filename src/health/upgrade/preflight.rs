@@ -84,11 +84,21 @@ impl<'a> UpgradeContext<'a> {
         self.interrupted_chunkserver == Some(name)
     }
 
-    /// Returns whether the chunkserver of an interrupted upgrade is disconnected. The chunks only
-    /// become safe again by finishing its upgrade.
-    fn is_interrupted_chunkserver_down(&self) -> bool {
-        self.named_chunkservers()
-            .any(|(name, s)| self.is_interrupted_chunkserver(&name) && !s.connected)
+    /// Returns whether an interrupted upgrade has already stopped its chunkserver's old version.
+    ///
+    /// The chunks may then lack replicas until that chunkserver has registered again. Finishing its
+    /// upgrade waits for them, so their checks apply only to the next chunkserver.
+    fn has_stopped_interrupted_chunkserver(&self) -> bool {
+        let is_disconnected = self
+            .named_chunkservers()
+            .any(|(name, server)| self.is_interrupted_chunkserver(&name) && !server.connected);
+        let has_only_new_version = self.reachable_nodes().any(|(node, releases)| {
+            self.is_interrupted_chunkserver(&node.name)
+                && self.part.runs_installed_version(node, releases) != Some(false)
+                && packages_to_install(node, releases, self.part, self.version).is_empty()
+        });
+
+        is_disconnected || has_only_new_version
     }
 }
 
@@ -407,18 +417,18 @@ pub fn describe_unsafe_chunks(earlier: Option<&ChunkMatrix>, now: &ChunkMatrix) 
     faults
 }
 
-/// Checks that no chunk lacked a copy in two consecutive readings. It is deferred while the
-/// chunkserver of an interrupted upgrade is down.
+/// Checks that no chunk lacked a copy in two consecutive readings. It is deferred if an interrupted
+/// upgrade has already stopped its chunkserver.
 fn check_chunks_safe(context: &UpgradeContext) -> CheckResult {
-    let down = context.is_interrupted_chunkserver_down();
+    let is_deferred = context.has_stopped_interrupted_chunkserver();
     let faults = match context.master_report() {
-        Some(master_report) if !down => {
+        Some(master_report) if !is_deferred => {
             describe_unsafe_chunks(context.earlier_chunks, &master_report.chunks)
         }
         Some(_) => Vec::new(),
         None => vec!["not known".to_owned()],
     };
-    let ok_message = if down {
+    let ok_message = if is_deferred {
         "checked when the chunkserver that is being upgraded is back"
     } else {
         "0 missing, 0 endangered, 0 under goal, twice"
@@ -457,7 +467,7 @@ fn check_no_goal_one_chunks(context: &UpgradeContext) -> CheckResult {
 /// Checks that no disk that is marked for removal is still being emptied.
 fn check_no_disk_being_emptied(context: &UpgradeContext) -> CheckResult {
     let master_report =
-        context.master_report().filter(|_| !context.is_interrupted_chunkserver_down());
+        context.master_report().filter(|_| !context.has_stopped_interrupted_chunkserver());
     let busy = |(_, s): &(String, &ChunkserverInfo)| {
         master_report.is_some_and(|master_report| master_report.is_draining(s))
     };
