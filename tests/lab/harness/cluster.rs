@@ -13,6 +13,9 @@ use super::{KERNEL_ENV_VAR, LabWorld};
 const BUDGET_ENV_VAR: &str = "MFSCTL_TEST_CACHE_GIB";
 const DEFAULT_BUDGET_GIB: u64 = 10;
 const POWER_OFF_TIMEOUT: Duration = Duration::from_secs(180);
+const PRINT_MOUNT_IN_FSTAB: &str = r#"awk '$2 == "/mnt/mfs"' /etc/fstab"#;
+const CREATE_AND_REMOVE_DIRECTORY: &str =
+    "mountpoint -q /mnt/mfs && mkdir -p /mnt/mfs/first && rmdir /mnt/mfs/first";
 
 /// How a saved cluster differs from the plain result of `lab up` and `provision`.
 #[derive(Debug, Default)]
@@ -63,7 +66,21 @@ impl LabWorld {
         self.wait_until("m1", "drbd | grep ro:Primary/", 180);
         self.sh("m2", "systemctl unmask keepalived && systemctl start keepalived && sync");
         self.wait_until("m1", "mfs-ha await serving 10", 180);
+        self.allocate_directory_table();
         self.wait_until_healthy(180);
+    }
+
+    /// Creates and removes a directory, if the cluster has a client.
+    ///
+    /// mfsmaster clears a hash table of 128 MiB for its first directory entry. On a busy lab, the
+    /// page faults can outlast the client's timeout, and the repeated request then gets `EEXIST`.
+    fn allocate_directory_table(&self) {
+        let is_client = |node: &&str| !self.sh(node, PRINT_MOUNT_IN_FSTAB).is_empty();
+        let mut nodes = self.lab().spec().nodes.iter().map(|node| node.name.as_str());
+
+        if let Some(client) = nodes.find(is_client) {
+            self.wait_until(client, CREATE_AND_REMOVE_DIRECTORY, 180);
+        }
     }
 
     /// Returns a digest of everything that determines the saved disks, including this file.
