@@ -58,7 +58,8 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         assert_eq!(active_master(w), standby);
         let status = w.mfsctl(&["status", "-v"], 120).assert_exit(0).stdout;
-        assert!(!status.contains("reboot"), "{status}");
+        let without_lab_name = status.replace(&w.name, "");
+        assert!(!without_lab_name.contains("reboot"), "{status}");
     }),
     ("rolling_reboot_if_needed_reboots_only_the_node_that_asks", |w| {
         let old_ids = read_boot_ids(w);
