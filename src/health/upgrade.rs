@@ -677,17 +677,27 @@ mod tests {
         master_report.chunkservers[0].maintenance = MaintenanceMode::On;
         master_report.chunks.progress.connecting = true;
         master_report.chunks.all.undergoal = 4;
+        master_report.chunkservers[2].removal = DiskRemovalState::Validating;
+        master_report.chunks.regular.undergoal = 4;
         fixture.interrupted_chunkserver = Some("node3");
         let failed = |fixture: &UpgradeFixture| fixture.failed_checks(UpgradePart::Chunkservers).0;
 
         fixture.set_all_installed("node4", "3.0.118-1");
-        assert_eq!(failed(&fixture), ["chunks-safe"], "the old packages are installed");
+        assert_eq!(
+            failed(&fixture),
+            ["chunks-safe", "no-removal"],
+            "the old packages are installed"
+        );
 
         fixture.set_all_installed("node3", "3.0.118-1");
         assert!(failed(&fixture).is_empty(), "the new version is running");
 
         fixture.releases_mut("node3").processes[0].runs_installed_binary = false;
-        assert_eq!(failed(&fixture), ["chunks-safe"], "the old version is still running");
+        assert_eq!(
+            failed(&fixture),
+            ["chunks-safe", "no-removal"],
+            "the old version is still running"
+        );
 
         fixture.releases_mut("node3").processes.clear();
         assert!(failed(&fixture).is_empty(), "it started after the node was probed");
