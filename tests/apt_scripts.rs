@@ -104,8 +104,7 @@ impl AptSandbox {
     /// Writes an executable that the scripts find first in their `PATH`.
     fn write_stub(&self, name: &str, text: &str) {
         self.write(&format!("bin/{name}"), text);
-        fs::set_permissions(self.path("bin").join(name), fs::Permissions::from_mode(0o755))
-            .unwrap();
+        test_executable::make_executable(self.path("bin").join(name));
     }
 
     /// Makes `version` the only version that the repository offers.

@@ -3,7 +3,6 @@
 //! mfsmaster.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -114,7 +113,7 @@ fn create_mfsmaster_stub(body: &str) -> TempDir {
          [ -f \"$data/metadata.mfs.back\" ] || exit 1\n{body}\n"
     );
     fs::write(&program, text).unwrap();
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    test_executable::make_executable(&program);
     dir
 }
 

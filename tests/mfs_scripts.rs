@@ -70,7 +70,7 @@ impl NodeScriptSandbox {
     fn write_stub(&self, name: &str, text: &str) {
         let path = self.path("bin").join(name);
         fs::write(&path, text).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(&path);
     }
 
     /// Builds a command that finds the stubs first in its `PATH`.
@@ -1187,7 +1187,7 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     let script = node.path("own/backup.sh");
     let demotes = "#!/bin/sh\n: >\"$STATE/demoted\"\n";
     write_with_parents(&script, demotes);
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    test_executable::make_executable(&script);
 
     let conf = format!(
         "vrrp_instance mfs {{\n    notify_backup \"/bin/bash {}\" # old\n}}\n",
@@ -1237,7 +1237,7 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
 
     let script = node.path("own/master.sh");
     write_with_parents(&script, "#!/bin/sh\n: >\"$STATE/runs\"\n: >\"$STATE/started\"\n");
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    test_executable::make_executable(&script);
     write_with_parents(
         &node.path("etc/keepalived/keepalived.conf"),
         &format!("vrrp_instance mfs {{\n    notify_master {}\n}}\n", script.display()),

@@ -2,7 +2,6 @@
 //! executable file.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -21,7 +20,7 @@ pub fn program_path() -> &'static Path {
                 .expect("mfsctl was built without it"),
         )
         .unwrap();
-        fs::set_permissions(&new, fs::Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(&new);
         fs::rename(&new, &path).unwrap();
         path
     })

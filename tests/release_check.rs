@@ -3,8 +3,7 @@
 
 mod lab_bookkeeping;
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::process::Command;
 
 /// Runs `$DURING_TEST` as the check `test`, and `$DURING_SIMULATION` as the check `simulate`.
@@ -32,9 +31,11 @@ impl Checkout {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("tree/scripts")).unwrap();
-        fs::copy("scripts/release-check", dir.path().join("tree/scripts/release-check")).unwrap();
+        let script = dir.path().join("tree/scripts/release-check");
+        fs::copy("scripts/release-check", &script).unwrap();
+        test_executable::make_executable(script);
         fs::write(dir.path().join("make"), format!("#!/bin/sh\n{MAKE_STUB}\n")).unwrap();
-        fs::set_permissions(dir.path().join("make"), Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(dir.path().join("make"));
         let checkout = Self(dir);
         checkout.commit(
             "git init -q && git config user.name test && git config user.email test@example.org",

@@ -1,8 +1,7 @@
 //! Tests `scripts/setup`, the first step of `make install`, on a computer without Rust. The
 //! installers are stubs that only record their calls.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::process::Command;
 
 /// apt translates its output, which the script parses.
@@ -23,7 +22,7 @@ fn rust_is_installed_whatever_the_language() {
     for (name, body) in programs {
         let path = dir.path().join(name);
         fs::write(&path, format!("#!/bin/sh\n{body}\n")).unwrap();
-        fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(&path);
     }
 
     let path = format!("{}:/usr/bin:/bin", dir.path().display());

@@ -2,7 +2,6 @@
 //! that hold real locks. The fixture is [`UpgradeScriptSandbox`].
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -67,7 +66,7 @@ impl UpgradeScriptSandbox {
     fn write_stub(&self, name: &str, text: &str) {
         let path = self.path("bin").join(name);
         fs::write(&path, text).unwrap();
-        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(path);
     }
 
     /// Sets the `MainPID` that the stub of systemctl reports. 0 means that the unit does not run.

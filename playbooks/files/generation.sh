@@ -1,1 +1,1 @@
-# Generation of these scripts: 71
+# Generation of these scripts: 72

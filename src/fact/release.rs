@@ -333,6 +333,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("mfschunkserver");
         std::fs::copy("/bin/sleep", &program).unwrap();
+        test_executable::make_executable(&program);
         let mut child = std::process::Command::new(&program).arg("60").spawn().unwrap();
         let probe = || {
             let out = std::process::Command::new("sh")

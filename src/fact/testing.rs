@@ -1,7 +1,6 @@
 //! Helpers for tests that run probes on this machine. Start with [`run_shell`] and [`FakeNodeDir`].
 
 use std::fmt;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// Runs a shell fragment on this machine and returns its standard output. As in a survey, it runs
@@ -26,7 +25,7 @@ pub fn run_shell_promptly(script: &str) -> String {
 pub fn write_shell_program(dir: &Path, name: &str, body: &str) {
     let path = dir.join(name);
     std::fs::write(&path, format!("#!/bin/sh\n{body}\n")).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    test_executable::make_executable(&path);
 }
 
 /// A temporary directory with files and programs that stand in for those of a node. It is displayed

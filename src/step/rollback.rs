@@ -68,7 +68,6 @@ pub fn after_disk_comparison(action: HostAction) -> HostAction {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
     use std::process::Command;
 
     use super::*;
@@ -103,8 +102,7 @@ mod tests {
     fn passes(check: &str, files: &[(&str, &str)]) -> bool {
         let dir = FakeNodeDir::with_files(files);
         for (name, _) in files {
-            std::fs::set_permissions(dir.path_of(name), std::fs::Permissions::from_mode(0o755))
-                .unwrap();
+            test_executable::make_executable(dir.path_of(name));
         }
         Command::new("sh")
             .args(["-c", check, "mfsctl", &dir.path_of("first"), &dir.path_of("second")])

@@ -4,7 +4,6 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::ops::RangeInclusive;
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
@@ -72,7 +71,7 @@ impl AlertSandbox {
     /// Writes an executable file into the sandbox.
     pub fn write_executable(&self, relative_path: &str, text: &str) {
         fs::write(self.path(relative_path), text).unwrap();
-        fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(self.path(relative_path));
     }
 
     /// Appends shell assignments to the settings file. The last assignment of a variable wins.

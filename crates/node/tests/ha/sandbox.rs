@@ -1,7 +1,7 @@
 //! The environment of one master, in a temporary directory. The entry point is [`MasterSandbox`].
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -293,9 +293,9 @@ impl MasterSandbox {
         self.make_executable(&format!("bin/{program}"));
     }
 
-    /// Sets the mode of a file in the sandbox to 0755.
+    /// Makes a file in the sandbox executable.
     pub fn make_executable(&self, relative_path: &str) {
-        fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(self.path(relative_path));
     }
 
     /// Makes the backing disk an XFS with the identity 7, whose log of 64 sectors has been written

@@ -1,7 +1,6 @@
 //! A node for a restore, in a temporary directory. The entry point is [`RestoreSandbox`].
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -133,7 +132,7 @@ impl RestoreSandbox {
     pub fn fake_program(&self, name: &str, body: &str) {
         let path = self.path("bin").join(name);
         fs::write(&path, body).unwrap();
-        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        test_executable::make_executable(path);
     }
 
     /// Copies the files of a directory under `tests/fixtures` into the sandbox's directory `to`.

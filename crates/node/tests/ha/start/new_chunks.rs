@@ -4,7 +4,6 @@
 //! The module `replay` verifies that the chunks chosen are the first at their position in the file.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use sha2::{Digest, Sha256};
 
@@ -187,7 +186,7 @@ fn chunk_is_rolled_back_although_stat_appends_an_error_number() {
          error 2)/'\n",
     )
     .unwrap();
-    fs::set_permissions(&stat, fs::Permissions::from_mode(0o755)).unwrap();
+    test_executable::make_executable(&stat);
     for server in 1..=2 {
         let conf = cluster.witnesses.path(&format!("conf{server}"));
         let settings = fs::read_to_string(&conf).unwrap();
