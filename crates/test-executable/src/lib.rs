@@ -1,5 +1,8 @@
 //! Lets tests run the programs that they have just written. See [`make_executable`].
 
+// Only tests use this crate, and a panic fails them.
+#![allow(clippy::unwrap_used)]
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
