@@ -32,7 +32,8 @@ impl Checkout {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("tree/scripts")).unwrap();
         let script = dir.path().join("tree/scripts/release-check");
-        fs::copy("scripts/release-check", &script).unwrap();
+        let original = which::which("scripts/release-check").expect("it must be executable");
+        fs::copy(original, &script).unwrap();
         test_executable::make_executable(script);
         fs::write(dir.path().join("make"), format!("#!/bin/sh\n{MAKE_STUB}\n")).unwrap();
         test_executable::make_executable(dir.path().join("make"));
