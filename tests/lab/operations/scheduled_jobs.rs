@@ -21,6 +21,24 @@ use crate::server::WebhookServer;
 
 const PROVISION: &[&str] = &["provision", "--yes"];
 const HAS_PARTIAL_BACKUP: &str = "ls -d /var/backups/mfs/.mfsctl-partial-*";
+/// Starts the backup job, and freezes it before it has downloaded its last file. Metadata this
+/// small are copied in an instant, so the script polls without starting a process, and starts the
+/// job again if it was too late.
+const FREEZE_DOWNLOAD: &str = r#"
+    is_downloading() {
+        set -- /var/backups/mfs/.mfsctl-partial-*
+        [ -d "$1" ] && [ ! -e "$1/changelog.0.mfs" ]
+    }
+    for attempt in $(seq 10); do
+        systemctl start mfs-job@backup
+        pid=$(systemctl show -p MainPID --value mfs-job@backup)
+        while [ -d /proc/$pid ] && ! is_downloading; do :; done
+        [ -d /proc/$pid ] && kill -STOP $pid || continue
+
+        if is_downloading; then sync; exit; fi
+        kill -CONT $pid
+    done
+    exit 1"#;
 /// An alert and its resolution must each arrive within this time.
 const ALERT_DEADLINE_SECS: u64 = 120;
 
@@ -146,13 +164,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until_healthy(300);
     }),
     ("a_backup_survives_a_power_cut_of_its_node_and_of_the_master", |w| {
-        // Metadata this small are copied in an instant, so the connection is blocked until the job
-        // is frozen with a partial backup.
-        let freeze_download = "ip xfrm policy add src 172.16.29.47 dst 0.0.0.0/0 proto tcp sport 9419 dir in action block
-            until ls -d /var/backups/mfs/.mfsctl-partial-*; do systemctl start mfs-job@backup; sleep 0.1; done
-            systemctl kill -s STOP mfs-job@backup; ip xfrm policy flush; sync";
         for lost in ["c2".to_owned(), active_master(w)] {
-            w.sh("c2", freeze_download);
+            w.sh("c2", FREEZE_DOWNLOAD);
             w.sh("c2", HAS_PARTIAL_BACKUP);
             let previous = read_record(w, "c2", "backup@c2").last_success;
             w.lab().cut_power(&lost).unwrap();
