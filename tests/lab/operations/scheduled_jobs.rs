@@ -147,6 +147,9 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_verification_finds_damage_on_the_standby", |w| {
         let active = active_master(w);
         let standby = standby_master(w);
+        // The standby's own verification after its power cut would find and repair the damage.
+        w.wait_until(&standby, "! test -e /var/lib/mfs-ha/unverified", 300);
+
         // These unused blocks lie on both sides of the border between two slices.
         w.sh(
             &standby,
