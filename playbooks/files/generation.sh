@@ -1,1 +1,1 @@
-# Generation of these scripts: 72
+# Generation of these scripts: 73

@@ -73,9 +73,7 @@ impl VolumeVerifier<'_> {
         if is_operator_at_work() {
             return Err(VerifyError::Postponed("mfsctl is changing the cluster".to_owned()));
         }
-        if !self.is_idle()? {
-            return Err(VerifyError::Postponed("another verification is running".to_owned()));
-        }
+        self.require_idle()?;
 
         let volume_bytes = self.read_volume_bytes()?;
         if start < volume_bytes {
@@ -120,6 +118,14 @@ impl VolumeVerifier<'_> {
         kib.filter(|_| self.is_idle().unwrap_or(false))
     }
 
+    /// Postpones the slice unless DRBD can begin a comparison.
+    fn require_idle(&self) -> Result<(), VerifyError> {
+        if !self.is_idle()? {
+            return Err(VerifyError::Postponed("another verification is running".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Returns false while DRBD is comparing the copies, and fails if it is in no state to do that.
     fn is_idle(&self) -> Result<bool, VerifyError> {
         let state = LocalMachine::new(&self.settings.proc).read_drbd_state(self.settings);
@@ -152,11 +158,15 @@ impl VolumeVerifier<'_> {
             format!("--start={}s", start / SECTOR_BYTES),
             format!("--stop={}s", (stop + SLICE_OVERLAP_BYTES) / SECTOR_BYTES),
         ];
-        run_with_timeout(
+        let started = run_with_timeout(
             COMMAND_TIMEOUT,
             Command::new("drbdadm").arg("--").args(range).args(["verify", &self.settings.resource]),
-        )
-        .map_err(failed_at(Path::new("drbdadm")))?;
+        );
+        if let Err(error) = started {
+            // The slice lock is local, so the peer may just have begun a slice of its own.
+            self.require_idle()?;
+            return Err(failed_at(Path::new("drbdadm"))(error));
+        }
 
         let started_at = Instant::now();
         while started_at.elapsed() < SLICE_TIMEOUT {
