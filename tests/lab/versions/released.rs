@@ -57,6 +57,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["start", "--yes"], 500).assert_exit(0);
     }),
     ("current_provision_updates_the_cluster_without_an_outage", |w| {
+        // mfsmaster clears a hash table of 128 MiB each for its first file and its first chunk.
+        // That takes seconds on the lab, and would count as a stall during the update.
+        w.sh("cl", "dd if=/etc/hostname of=/mnt/mfs/first conv=fsync status=none");
         client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
         assert_provision_without_outage(w, &[]);
     }),
