@@ -21,6 +21,9 @@ pub const MASTER_LISTENS: &str = "grep -q ':24CD 00000000:0000 0A' /proc/net/tcp
 pub const OVERLAP_TOLERANCE_SECS: f64 = 0.5;
 /// The time by which a client operation may exceed the outage.
 const OPERATION_SLACK_SECS: f64 = 5.0;
+/// Replaces that time if the lost master was also a chunkserver. For up to 11 s after its start,
+/// mfsmaster 3.0 delays writes to chunks that lack a replica, and mfsmount retries twice a second.
+const MISSING_REPLICA_SLACK_SECS: f64 = 11.5;
 /// Additional slack after an outage of more than a minute, when mfsmount waits up to 10 s between
 /// retries.
 const RETRY_SLACK_SECS: f64 = 10.0;
@@ -502,12 +505,8 @@ impl<'a> ChaosRunner<'a> {
         for (scenario, (outcome, (from, to))) in scenarios.iter().zip(&mut *outcomes_with_times) {
             outcome.outage_secs = report.longest_span_secs("gaps", *from, *to);
             outcome.longest_operation_secs = report.longest_span_secs("long", *from, *to);
-            let retry_slack = if outcome.outage_secs > 60.0 { RETRY_SLACK_SECS } else { 0.0 };
             if outcome.longest_operation_secs
-                > outcome.outage_secs
-                    + OPERATION_SLACK_SECS
-                    + retry_slack
-                    + scenario.extra_slack_secs
+                > self.operation_limit_secs(scenario, outcome.outage_secs)
             {
                 outcome.violations.push(format!(
                     "an operation took {:.1} s, the gap {:.1} s",
@@ -552,6 +551,17 @@ impl<'a> ChaosRunner<'a> {
             last.violations
                 .push(format!("errors at the client (operation:errno): {}", last.errors));
         }
+    }
+
+    /// Returns the time that one operation may take during a fault with the given outage.
+    fn operation_limit_secs(&self, scenario: &FaultScenario, outage_secs: f64) -> f64 {
+        let loses_chunkserver = scenario.failover == FailoverExpectation::Required
+            && MASTERS.iter().all(|master| self.layout.chunkservers.contains(master));
+        let slack =
+            if loses_chunkserver { MISSING_REPLICA_SLACK_SECS } else { OPERATION_SLACK_SECS };
+        let retry_slack = if outage_secs > 60.0 { RETRY_SLACK_SECS } else { 0.0 };
+
+        outage_secs + slack + retry_slack + scenario.extra_slack_secs
     }
 
     /// Returns the client's outages, slow operations and log between two times in milliseconds
