@@ -168,6 +168,24 @@ fn a_failed_unacknowledged_operation_is_reported() {
 }
 
 #[test]
+fn slow_renames_and_deletions_are_reported_apart_from_writes() {
+    let workload = record_workload();
+    let mut log = fs::read_to_string(&workload.log).unwrap();
+    let began: u64 = log.lines().find_map(|l| l.strip_prefix("T ")?.parse().ok()).unwrap();
+    for (kind, took) in [('r', 71_000), ('c', 72_000), ('m', 73_000), ('u', 74_000)] {
+        log.push_str(&format!("E {kind} 2 900 130000 {took} 5\n"));
+    }
+    fs::write(&workload.log, log).unwrap();
+
+    let report = check::compare_with_log(&workload.data, &workload.log).unwrap();
+
+    let spans = report.lines().find_map(|line| line.strip_prefix("long_metadata=")).unwrap();
+    let end = format!("{}:", began + 130_000);
+    let durations: Vec<&str> = spans.split(',').filter_map(|s| s.strip_prefix(&end)).collect();
+    assert_eq!(durations, ["73000", "74000"], "{report}");
+}
+
+#[test]
 fn undone_renames_lost_files_and_resurrected_files_are_detected() {
     let workload = record_workload();
     let (new, kept) = record::paths_before_and_after_rename(&workload.data, 2, 1);

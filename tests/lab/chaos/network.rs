@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::client::OperationKind::{self, Rename, Write};
 use super::runner::FailoverExpectation::{self, Allowed, Forbidden, Required};
 use super::runner::{
-    ChaosRunner, FaultInjector, FaultScenario, MASTERS, RolesBeforeFault, WITNESSES,
+    ChaosRunner, ClusterLayout, FaultInjector, FaultScenario, MASTERS, RolesBeforeFault, WITNESSES,
     warnings_and_criticals,
 };
 use super::scenarios::{InjectionResult, fault_scenario, find_fault, power_off, power_on};
@@ -74,12 +74,24 @@ pub const NETWORK_FAULTS: &[FaultScenario] = &[
         Allowed,
         |runner, roles| port_silent(runner, roles, 4),
     ),
-    network_fault(
-        "port-silent-60s",
-        "the active master's port is silent for 60 s",
-        Required,
-        |runner, roles| port_silent(runner, roles, 60),
-    ),
+    FaultScenario {
+        silences_chunkserver: ClusterLayout::masters_are_chunkservers,
+        ..network_fault(
+            "port-silent-60s",
+            "the active master's port is silent for 60 s",
+            Required,
+            |runner, roles| port_silent(runner, roles, 60),
+        )
+    },
+    FaultScenario {
+        silences_chunkserver: |_| true,
+        ..network_fault(
+            "port-silent-60s-baseline",
+            "a chunkserver's port is silent for 60 s, so that only MooseFS reacts",
+            Forbidden,
+            chunkserver_port_silent,
+        )
+    },
     network_fault(
         "port-silent-tolerated",
         "the active master's port is silent five times for 4 s, with 10 s tolerated",
@@ -168,6 +180,16 @@ fn assert_survives(world: &LabWorld, faults: &[&str]) {
 fn port_silent(runner: &ChaosRunner, roles: &RolesBeforeFault, seconds: u64) -> InjectionResult {
     expect_no_reset(runner, &MASTERS, || {
         let returned_at = silence_ports(runner, &[&roles.active], Duration::from_secs(seconds))?;
+        check_healthy_in_time(runner, returned_at)
+    })
+}
+
+/// Silences the last chunkserver, which is not a master in any layout.
+fn chunkserver_port_silent(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let [.., chunkserver] = runner.layout.chunkservers;
+
+    expect_nothing_moves(runner, &roles.active, || {
+        let returned_at = silence_ports(runner, &[chunkserver], Duration::from_secs(60))?;
         check_healthy_in_time(runner, returned_at)
     })
 }

@@ -21,12 +21,14 @@ pub const MASTER_LISTENS: &str = "grep -q ':24CD 00000000:0000 0A' /proc/net/tcp
 pub const OVERLAP_TOLERANCE_SECS: f64 = 0.5;
 /// The time by which a client operation may exceed the outage.
 const OPERATION_SLACK_SECS: f64 = 5.0;
-/// Replaces that time if the lost master was also a chunkserver. For up to 11 s after its start,
-/// mfsmaster 3.0 delays writes to chunks that lack a replica, and mfsmount retries twice a second.
-const MISSING_REPLICA_SLACK_SECS: f64 = 11.5;
 /// Additional slack after an outage of more than a minute, when mfsmount waits up to 10 s between
 /// retries.
 const RETRY_SLACK_SECS: f64 = 10.0;
+/// The time that a write may take if a chunkserver is silent for a minute. The other chunkservers
+/// forward data over their cached connections to it, which are dead, and mfsmount gives up each
+/// attempt after at most 30 s. TCP resets those connections within a minute of the return, which
+/// leaves time for three attempts.
+const SILENT_CHUNKSERVER_WRITE_LIMIT_SECS: f64 = 90.0;
 /// The time within which `mfsctl status` must report a healthy cluster.
 const HEALTHY_TIMEOUT_SECS: u64 = 90;
 /// The longest wait for a healthy cluster, so that the next load starts on one. mfsmaster corrects
@@ -55,6 +57,9 @@ pub struct FaultScenario {
     /// The time that an operation may take in addition to the outage and [`OPERATION_SLACK_SECS`],
     /// for reasons unrelated to the masters.
     pub extra_slack_secs: f64,
+    /// Returns whether the fault silences a chunkserver of this layout for a minute. Writes may
+    /// then take [`SILENT_CHUNKSERVER_WRITE_LIMIT_SECS`], but other operations get no more time.
+    pub silences_chunkserver: fn(&ClusterLayout) -> bool,
     /// Whether the replicas of the volume are compared after the batch that contains this fault.
     pub compares_replicas: bool,
     pub inject: FaultInjector,
@@ -112,6 +117,10 @@ impl ClusterLayout {
     /// the masters.
     const THREE_MACHINES: Self =
         Self { writer: "cl", reader: "cl", chunkservers: ["m1", "m2", "cs"], vip: "172.16.24.47" };
+
+    pub fn masters_are_chunkservers(&self) -> bool {
+        MASTERS.iter().all(|master| self.chunkservers.contains(master))
+    }
 
     fn of(world: &LabWorld) -> Self {
         match world.lab().spec().node(WRITER_NODE) {
@@ -505,12 +514,12 @@ impl<'a> ChaosRunner<'a> {
         for (scenario, (outcome, (from, to))) in scenarios.iter().zip(&mut *outcomes_with_times) {
             outcome.outage_secs = report.longest_span_secs("gaps", *from, *to);
             outcome.longest_operation_secs = report.longest_span_secs("long", *from, *to);
-            if outcome.longest_operation_secs
-                > self.operation_limit_secs(scenario, outcome.outage_secs)
+            let longest_metadata_secs = report.longest_span_secs("long_metadata", *from, *to);
+            if let Some(seconds) = self.excessive_duration(scenario, outcome, longest_metadata_secs)
             {
                 outcome.violations.push(format!(
-                    "an operation took {:.1} s, the gap {:.1} s",
-                    outcome.longest_operation_secs, outcome.outage_secs
+                    "an operation took {seconds:.1} s, the gap {:.1} s",
+                    outcome.outage_secs
                 ));
                 if outcome.diagnostics.is_empty() {
                     outcome.diagnostics = self.collect_diagnostics();
@@ -553,15 +562,25 @@ impl<'a> ChaosRunner<'a> {
         }
     }
 
-    /// Returns the time that one operation may take during a fault with the given outage.
-    fn operation_limit_secs(&self, scenario: &FaultScenario, outage_secs: f64) -> f64 {
-        let loses_chunkserver = scenario.failover == FailoverExpectation::Required
-            && MASTERS.iter().all(|master| self.layout.chunkservers.contains(master));
-        let slack =
-            if loses_chunkserver { MISSING_REPLICA_SLACK_SECS } else { OPERATION_SLACK_SECS };
-        let retry_slack = if outage_secs > 60.0 { RETRY_SLACK_SECS } else { 0.0 };
+    /// Returns the duration of an operation that took longer than the fault allows, if any did.
+    fn excessive_duration(
+        &self,
+        scenario: &FaultScenario,
+        outcome: &FaultOutcome,
+        longest_metadata_secs: f64,
+    ) -> Option<f64> {
+        let retry_slack = if outcome.outage_secs > 60.0 { RETRY_SLACK_SECS } else { 0.0 };
+        let limit =
+            outcome.outage_secs + OPERATION_SLACK_SECS + retry_slack + scenario.extra_slack_secs;
+        let write_limit = if (scenario.silences_chunkserver)(&self.layout) {
+            limit.max(SILENT_CHUNKSERVER_WRITE_LIMIT_SECS)
+        } else {
+            limit
+        };
 
-        outage_secs + slack + retry_slack + scenario.extra_slack_secs
+        [(outcome.longest_operation_secs, write_limit), (longest_metadata_secs, limit)]
+            .into_iter()
+            .find_map(|(seconds, limit)| (seconds > limit).then_some(seconds))
     }
 
     /// Returns the client's outages, slow operations and log between two times in milliseconds

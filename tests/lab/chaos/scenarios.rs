@@ -436,6 +436,7 @@ pub const fn fault_scenario(
         settle_timeout_secs,
         max_duplicate_vip_secs: OVERLAP_TOLERANCE_SECS,
         extra_slack_secs: 0.0,
+        silences_chunkserver: |_| false,
         compares_replicas: false,
         inject,
     }

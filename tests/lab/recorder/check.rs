@@ -48,11 +48,27 @@ struct ParsedWriteLog {
     began: u64,
     /// The slow operations, including failed ones, as end time and duration in milliseconds.
     slow_operations: Vec<(u64, u64)>,
+    /// The renames and deletions among them, which need no chunkserver.
+    slow_metadata_operations: Vec<(u64, u64)>,
     /// The failed operations, as end time, duration in milliseconds and `KIND:ERRNO`.
     failed: Vec<(u64, u64, String)>,
     stalls: u64,
     hanging: u64,
     ended: bool,
+}
+
+impl ParsedWriteLog {
+    /// Records an operation if it took long enough to be reported.
+    fn note_if_slow(&mut self, kind: char, end: u64, took: u64) {
+        if took < MIN_REPORTED_MS {
+            return;
+        }
+
+        self.slow_operations.push((end, took));
+        if matches!(kind, 'm' | 'u') {
+            self.slow_metadata_operations.push((end, took));
+        }
+    }
 }
 
 /// Parses the log of `recorder write`, ignoring unknown lines.
@@ -78,17 +94,13 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
                     log.files.insert((thread, id), kind);
                 }
 
-                if took >= MIN_REPORTED_MS {
-                    log.slow_operations.push((end, took));
-                }
+                log.note_if_slow(kind, end, took);
             }
             ["E", kind, ..] => {
                 let end = number(4);
                 let took = number(5);
                 let what = format!("{kind}:{}", number(6));
-                if took >= MIN_REPORTED_MS {
-                    log.slow_operations.push((end, took));
-                }
+                log.note_if_slow(kind.chars().next().unwrap_or('?'), end, took);
                 log.failed.push((end, took, what));
             }
             ["T", ..] => log.began = number(1),
@@ -214,6 +226,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
     );
     report += &format!("unreadable={}\n", unreadable.join(","));
     report += &format!("gaps={}\nlong={}\n", list(&gaps), list(&log.slow_operations));
+    report += &format!("long_metadata={}\n", list(&log.slow_metadata_operations));
 
     let failed: Vec<String> = log
         .failed
