@@ -1,1 +1,1 @@
-# Generation of these scripts: 73
+# Generation of these scripts: 74

@@ -139,7 +139,7 @@ impl FailoverCore {
         // An elected node needs no votes while its peer is connected. Making it unhealthy would
         // only interrupt its promotion.
         let awaits_vote_release =
-            observed.is_in_sync() && self.runtime.peer_may_hold_votes && !self.is_elected();
+            observed.is_in_sync() && self.runtime.peer_may_hold_votes && !self.may_be_elected();
 
         // A node that was healthy before an upgrade of the HA agent stays so.
         let awaits_rollback_check = self.is_rollback_check_pending() && !self.runtime.healthy;
@@ -153,6 +153,14 @@ impl FailoverCore {
             (needs_new_witness_list, HealthProblem::WitnessListOutdated),
             (lacks_quorum, HealthProblem::NoQuorum),
         ])
+    }
+
+    /// Returns whether keepalived has elected this standby, or may be doing so now. It elects a
+    /// healthy node when no master is Primary, and the core learns of that a moment later.
+    fn may_be_elected(&self) -> bool {
+        let is_candidate = self.runtime.healthy && self.observed.peer_role != DrbdRole::Primary;
+
+        self.is_elected() || is_candidate
     }
 
     /// Returns whether the states of the standby's disk and link allow a promotion.
@@ -228,5 +236,48 @@ impl FailoverCore {
             if peer_could_serve { UNRESPONSIVE_TIMEOUT_MS } else { UNRESPONSIVE_TIMEOUT_ALONE_MS };
 
         self.observed.master_unresponsive_for >= timeout
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::{CoreEvent, NodeObservation};
+
+    /// Returns whether a Secondary is healthy three ticks after the end of a resync, during which
+    /// no witness has answered.
+    fn is_healthy_after_resync(was_healthy: bool, peer_role: DrbdRole) -> bool {
+        let mut core = FailoverCore::default();
+        core.witnesses.current = 1;
+        core.runtime.requested_role = RequestedRole::Backup;
+        core.runtime.healthy = was_healthy;
+        core.runtime.peer_may_hold_votes = true;
+        let in_sync = NodeObservation {
+            role: DrbdRole::Secondary,
+            peer_role,
+            link: DrbdLinkState::Connected,
+            disk: DrbdDiskState::UpToDate,
+            peer_disk: DrbdDiskState::UpToDate,
+            ..NodeObservation::default()
+        };
+
+        for now in [1_000, 2_000, 3_000] {
+            core.handle_event(now, &in_sync, CoreEvent::Tick, &mut Vec::new());
+        }
+        core.runtime.healthy
+    }
+
+    #[test]
+    fn slow_witnesses_do_not_take_a_healthy_node_out_of_the_election() {
+        assert!(is_healthy_after_resync(true, DrbdRole::Secondary));
+    }
+
+    #[test]
+    fn any_other_standby_waits_until_its_peer_has_released_the_votes() {
+        assert!(!is_healthy_after_resync(true, DrbdRole::Primary));
+        assert!(!is_healthy_after_resync(false, DrbdRole::Primary));
+        assert!(!is_healthy_after_resync(false, DrbdRole::Secondary));
     }
 }
