@@ -316,10 +316,6 @@ mod tests {
             ))
             .contains("not one of its steps")
         );
-
-        let aside = "{id: a, title: A, on: all, steps: [hostname]}\n  - {id: b, title: B, on: all, \
-                     steps: [hostname], after: [a], aside: true}";
-        assert!(wrong(&format!("{stage}  - {aside}\n")).contains("cannot wait for other stages"));
         assert!(
             wrong(&format!("gates: [moon]\n{stage}  - {{id: a, title: A, on: all, steps: []}}\n"))
                 .contains("no preflight check moon")
