@@ -134,7 +134,8 @@ stages:
   - id: proven
     title: Both masters could start with their configuration
     on: masters
-    after: [takeover]
+    after: [master-config, takeover]
+    aside: true
     steps: [configuration-tried]
   - id: in-sync
     title: Standby has all data

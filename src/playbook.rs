@@ -61,8 +61,8 @@ pub struct PlaybookStage {
     /// them and run first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_before: Option<String>,
-    /// Whether the stage may run early while a preceding stage waits. It must depend neither on
-    /// other hosts nor on stages that do.
+    /// Whether the stage may run early while a preceding stage waits, once its own dependencies
+    /// are met. It must name every stage that it needs and that may have to wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub aside: bool,
     /// The step whose completion is the point of no return.
@@ -199,13 +199,6 @@ pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
         if let Some(step) = stage.wait_before.as_ref().filter(|step| !stage.steps.contains(step)) {
             return Err(invalid(format!(
                 "stage {}: waits before {step}, which is not one of its steps",
-                stage.id
-            )));
-        }
-
-        if stage.aside && !(stage.after.is_empty() && stage.after_any.is_empty()) {
-            return Err(invalid(format!(
-                "stage {}: it runs in the background (aside), so it cannot wait for other stages",
                 stage.id
             )));
         }

@@ -204,6 +204,33 @@ fn an_independent_stage_runs_while_an_earlier_stage_waits() {
     assert!(results["node2"].stopped.is_none() && results["node2"].done.len() == 3);
 }
 
+#[test]
+fn a_stage_runs_early_only_after_its_own_dependencies() {
+    let fixture = EngineFixture::new();
+    fixture
+        .fake
+        .host("node1")
+        .on_command("do slow", reply_after_command(&fixture.fake, "node2", "do ready"));
+    let stages = vec![
+        make_stage("first", &[], &[]),
+        make_stage("slow", &[], &[]),
+        make_stage("waiting", &["slow"], &[]),
+        PlaybookStage { aside: true, ..make_stage("unready", &["waiting"], &[]) },
+        PlaybookStage { aside: true, ..make_stage("ready", &["first"], &[]) },
+    ];
+    let hosts = vec![
+        make_host_plan("node1", &["slow"]),
+        make_host_plan("node2", &["first", "waiting", "unready", "ready"]),
+    ];
+
+    fixture.run_plan(&make_plan(stages, hosts));
+
+    assert_eq!(
+        fixture.commands_sent_to("node2"),
+        ["do first", "do ready", "do waiting", "do unready"]
+    );
+}
+
 /// Other hosts may be waiting for this one, and a stage that it starts early can take seconds.
 #[test]
 fn no_stage_runs_early_during_a_short_wait() {

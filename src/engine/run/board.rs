@@ -127,6 +127,11 @@ impl<'a> StageBoard<'a> {
         StageReadiness::Ready(tolerated_failure)
     }
 
+    /// Returns whether everything that `stage` waits for on `host` has already succeeded.
+    pub(super) fn is_ready(&self, stage: &'a PlaybookStage, host: &HostPlan) -> bool {
+        matches!(self.readiness(&self.lock_results(), stage, host), StageReadiness::Ready(None))
+    }
+
     /// Waits up to [`SHORT_WAIT`] and returns whether the stage is still waiting. Filling a shorter
     /// wait is not worthwhile: other work takes seconds, and other hosts may wait for this one.
     pub(super) fn is_long_wait(&self, stage: &'a PlaybookStage, host: &HostPlan) -> bool {

@@ -148,8 +148,9 @@ impl HostWorker<'_> {
         Ok(())
     }
 
-    /// Runs those of the `later` stages that are marked `aside`, for as long as `stage` has to
-    /// wait. Their results go into `ahead`. An error means that the host must stop at once.
+    /// Runs those of the `later` stages that are marked `aside` and whose dependencies are met, for
+    /// as long as `stage` has to wait. Their results go into `ahead`. An error means that the host
+    /// must stop at once.
     fn run_early_stages(
         &self,
         stage: &PlaybookStage,
@@ -159,7 +160,9 @@ impl HostWorker<'_> {
         result: &mut HostResult,
     ) -> Result<(), HostStop> {
         for other in later {
-            let may_run_early = self.stage_definition(&other.id).is_some_and(|other| other.aside);
+            let may_run_early = self
+                .stage_definition(&other.id)
+                .is_some_and(|other| other.aside && self.board.is_ready(other, self.host));
             if !may_run_early || ahead.contains_key(&other.id) {
                 continue;
             }
