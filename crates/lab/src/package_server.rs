@@ -14,11 +14,18 @@ use super::{Lab, http, namespace, process};
 /// The port of the package repository on the bridge address.
 pub const PACKAGE_SERVER_PORT: u16 = 8080;
 
-/// Returns the filter that finds the package server of the lab in `dir`.
+/// Returns the first arguments of the package server of the lab in `dir`, which identify it.
+fn identifying_arguments(dir: &Path) -> [String; 3] {
+    ["lab".into(), "serve".into(), format!("--lab={}", dir.display())]
+}
+
+/// Returns the filter that finds the package server of the lab in `dir`. The program can have any
+/// name, because users rename it. The arguments must match in full, because one lab's name can be a
+/// prefix of another's.
 pub(super) fn package_server_filter(dir: &Path) -> ProcessFilter {
     ProcessFilter {
-        program_prefix: "mfsctl".into(),
-        argument_prefix: format!("--lab={}", dir.display()),
+        program_prefix: String::new(),
+        argument_prefix: identifying_arguments(dir).join("\0") + "\0",
         leader: None,
     }
 }
@@ -49,8 +56,7 @@ pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
         let mut command = Command::new("setsid");
         command
             .arg(program)
-            .args(["lab", "serve"])
-            .arg(&filter.argument_prefix)
+            .args(identifying_arguments(&lab.dir))
             .arg("--root")
             .arg(&lab.record.repository);
         command.arg("--address").arg(address.to_string()).current_dir("/");
@@ -83,4 +89,37 @@ fn accepts_connections(lab: &Lab, address: Ipv4Addr) -> bool {
         .map_err(LabError::io_context("package server"))
     };
     namespace::run_in_namespace(&lab.namespace_path(), connect).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filter_finds_the_server_of_one_lab_under_any_program_name() {
+        let labs = tempfile::tempdir().unwrap();
+        let (lab, lab2) = (labs.path().join("lab"), labs.path().join("lab2"));
+        // Each shell prints a line once it runs, and then blocks until its input is closed.
+        let spawn = |arguments: &[String]| {
+            let mut child = Command::new("sh")
+                .args(["-c", "echo; read -r _"])
+                .args(arguments)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+            child
+        };
+
+        let mut server = spawn(&identifying_arguments(&lab));
+        let mut other_server = spawn(&identifying_arguments(&lab2));
+        let mut search = spawn(&[format!("--lab={}", lab.display())]);
+        let found = process::find_processes(&package_server_filter(&lab));
+        for child in [&mut server, &mut other_server, &mut search] {
+            child.wait().unwrap();
+        }
+
+        assert_eq!(found.iter().map(|process| process.pid).collect::<Vec<_>>(), [server.id()]);
+    }
 }

@@ -68,8 +68,9 @@ pub struct ProcessFilter {
     /// The prefix of the executable's file name, such as `linux`. It protects other programs that
     /// merely have the argument, such as a search for it.
     pub program_prefix: String,
-    /// The prefix of one command-line argument, such as
-    /// `ubd0=/var/lib/mfsctl/lab/lab/nodes/node1/root.cow,`.
+    /// The prefix of a command-line argument, such as
+    /// `ubd0=/var/lib/mfsctl/lab/lab/nodes/node1/root.cow,`. A NUL character ends an argument, so
+    /// the prefix can also name whole arguments in sequence.
     pub argument_prefix: String,
     /// The leader of the processes' session, and the network namespace that they are all in.
     pub leader: Option<(ProcessIdentity, PathBuf)>,
@@ -115,7 +116,7 @@ fn is_in_network_namespace(pid: u32, network: &Path) -> bool {
 /// Returns whether the process runs the filter's program and has the filter's argument.
 fn matches_command_line(pid: u32, filter: &ProcessFilter) -> bool {
     let cmdline = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    cmdline.split(|b| *b == 0).any(|w| w.starts_with(filter.argument_prefix.as_bytes()))
+    String::from_utf8_lossy(&cmdline).contains(&format!("\0{}", filter.argument_prefix))
         && fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| {
             exe.file_name().is_some_and(|n| n.to_string_lossy().starts_with(&filter.program_prefix))
         })
