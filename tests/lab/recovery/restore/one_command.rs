@@ -54,8 +54,11 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
         install_recorder(w, &["cl"], "", &[]);
         let busy_client = RecorderRun::start_with_load(w, "cl", "cl", "rebuild".into(), 16);
 
-        recover_as_status_says(w, "volume-needs-rebuild", &["--erase"]);
+        run_command_of_finding(w, "volume-needs-rebuild", &["--erase"]);
         busy_client.finish_and_assert_no_loss("rebuild with 16 more writers");
+
+        // These checks log in to the client, whose only CPU is taken by mfsmount during the load.
+        assert_recovered(w);
         w.sh(standby, "ls /var/lib/mfsctl-restore/*/volume-erased/metadata.mfs.back");
     }),
     ("standby_has_another_size", |w| {
@@ -293,15 +296,20 @@ pub(super) fn complete_confirmations(
     }
 }
 
-/// Runs the command of the finding `id`, asserts that it has asked for the `confirmations` that
-/// `--yes` must not give, and that the cluster is healthy.
+/// Runs the command of the finding `id`, and asserts that the cluster has recovered.
 fn recover_as_status_says(w: &LabWorld, id: &str, confirmations: &[&str]) {
+    run_command_of_finding(w, id, confirmations);
+    assert_recovered(w);
+}
+
+/// Runs the command of the finding `id`, and asserts that it has asked for the `confirmations` that
+/// `--yes` must not give.
+fn run_command_of_finding(w: &LabWorld, id: &str, confirmations: &[&str]) {
     let (args, run) = complete_confirmations(w, &command_of_finding(w, id), true);
     run.unwrap().assert_exit(0);
     for flag in confirmations {
         assert!(args.iter().any(|arg| arg == flag), "{flag} was not required: {args:?}");
     }
-    assert_recovered(w);
 }
 
 fn assert_recovered(w: &LabWorld) {
