@@ -87,8 +87,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
         "convert-new-machines",
         inventory!("convert"),
         &[convert::new_machines::SCENARIOS],
-    )
-    .in_every_command(),
+    ),
     // Failover
     ScenarioGroup::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
     ScenarioGroup::new(
@@ -153,8 +152,9 @@ pub const GROUPS: &[ScenarioGroup] = &[
         "rebuild-standby",
         inventory!("rollback"),
         &[restore::one_command::SETUP, restore::one_command::STANDBY_SCENARIOS],
-    )
-    .in_every_command(),
+    ),
+    ScenarioGroup::new("pair-commands", SMALL, &[START, restore::one_command::COMMAND_SCENARIOS])
+        .in_every_command(),
     ScenarioGroup::new(
         "rebuild-volumes",
         inventory!("rollback"),
@@ -185,7 +185,17 @@ pub const GROUPS: &[ScenarioGroup] = &[
         .in_every_command(),
     ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS])
         .in_every_command(),
-    ScenarioGroup::new("job-commands", SMALL, &[START, job_commands::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new(
+        "job-commands",
+        SMALL,
+        &[START, job_commands::SETUP, job_commands::PAUSE_SCENARIOS],
+    )
+    .in_every_command(),
+    ScenarioGroup::new(
+        "job-settings",
+        SMALL,
+        &[START, job_commands::SETUP, job_commands::SETTINGS_SCENARIOS],
+    ),
     ScenarioGroup::new("stop-cluster", SEVEN_NODES, &[START, start_stop::CLUSTER_SCENARIOS]),
     ScenarioGroup::new("stop-nodes", SEVEN_NODES, &[START, start_stop::NODE_SCENARIOS]),
     ScenarioGroup::new("rolling-reboot", inventory!("three-machines"), &[START, reboot::SCENARIOS]),

@@ -18,30 +18,32 @@ const EXPORTS: &str = "exports:
 ";
 const BACKUP_NODES: [&str; 3] = ["m1", "m2", "cs"];
 
-pub const SCENARIOS: &[LabScenario] = &[
-    ("jobs_are_listed_and_run", |w| {
-        w.sh("cl", "mkdir /mnt/mfs/data");
-        w.edit_inventory("clients:", &format!("{JOBS}clients:"));
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
-        for node in BACKUP_NODES {
-            w.wait_until(
-                node,
-                "ls -d /var/backups/mfs/small-* && ! systemctl is-active mfs-job@backup",
-                120,
-            );
-        }
-        w.wait_until("cl", "ls -d /mnt/mfs/.snapshots/data-auto-*Z", 120);
+/// Adds the jobs to a running cluster.
+pub const SETUP: &[LabScenario] = &[("jobs_are_listed_and_run", |w| {
+    w.sh("cl", "mkdir /mnt/mfs/data");
+    w.edit_inventory("clients:", &format!("{JOBS}clients:"));
+    w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+    for node in BACKUP_NODES {
+        w.wait_until(
+            node,
+            "ls -d /var/backups/mfs/small-* && ! systemctl is-active mfs-job@backup",
+            120,
+        );
+    }
+    w.wait_until("cl", "ls -d /mnt/mfs/.snapshots/data-auto-*Z", 120);
 
-        w.mfsctl(&["jobs", "run", "backup"], 300)
-            .assert_exit(0)
-            .assert_output(&["cs: done in", "/var/backups/mfs/small-2"]);
-        w.mfsctl(&["jobs", "run", "/data"], 300)
-            .assert_exit(0)
-            .assert_output(&["/.snapshots/data-kept-2"]);
-        w.mfsctl(&["jobs", "run", "bakup"], 60).assert_exit(2);
-        w.mfsctl(&["jobs", "list"], 60).assert_exit(0).assert_output(&["snapshot of /data"]);
-        assert_eq!(count_backups_after_scheduled_run(w), [2; 3]);
-    }),
+    w.mfsctl(&["jobs", "run", "backup"], 300)
+        .assert_exit(0)
+        .assert_output(&["cs: done in", "/var/backups/mfs/small-2"]);
+    w.mfsctl(&["jobs", "run", "/data"], 300)
+        .assert_exit(0)
+        .assert_output(&["/.snapshots/data-kept-2"]);
+    w.mfsctl(&["jobs", "run", "bakup"], 60).assert_exit(2);
+    w.mfsctl(&["jobs", "list"], 60).assert_exit(0).assert_output(&["snapshot of /data"]);
+    assert_eq!(count_backups_after_scheduled_run(w), [2; 3]);
+})];
+
+pub const PAUSE_SCENARIOS: &[LabScenario] = &[
     ("a_pause_survives_a_failover_and_reaches_a_node_that_was_cut_off", |w| {
         w.lab().disconnect("cs", &[]).unwrap();
         w.mfsctl(&["jobs", "pause", "--reason", "it's ransomware"], 180)
@@ -70,6 +72,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["jobs", "resume"], 60).assert_exit(0);
         assert_eq!(count_backups_after_scheduled_run(w), [2; 3]);
     }),
+];
+
+pub const SETTINGS_SCENARIOS: &[LabScenario] = &[
     ("a_calendar_schedule_keeps_monthly_and_yearly_snapshots", |w| {
         let days = "2022-05-01 2022-11-01 2023-03-01 2023-09-10 2023-09-20 2023-10-05 2023-10-25";
         w.sh(
@@ -96,10 +101,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("clients:", &format!("{EXPORTS}clients:"));
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
 
-        for source in ["172.16.1.47", "172.16.1.42"] {
+        for source in ["172.16.1.47", "172.16.1.41"] {
             let route = "$(ip route show table local 172.16.1.47 | sed 's/ src .*//')";
-            w.sh("m2", &format!("ip route change {route} table local src {source}"));
-            w.sh("m2", &format!("ip route get 172.16.1.47 | grep -F 'src {source}'"));
+            w.sh("m1", &format!("ip route change {route} table local src {source}"));
+            w.sh("m1", &format!("ip route get 172.16.1.47 | grep -F 'src {source}'"));
             w.mfsctl(&["jobs", "run", "/data"], 300).assert_exit(0);
         }
     }),

@@ -32,6 +32,26 @@ pub const SETUP: &[LabScenario] = &[("a_cluster_with_a_separate_metalogger", |w|
     write_files(w, "a");
 })];
 
+/// Runs `node rebuild` and `remove-ha` once each, for the release check.
+pub const COMMAND_SCENARIOS: &[LabScenario] = &[
+    ("the_standby_is_rebuilt", |w| {
+        write_files(w, "a");
+        destroy_drbd_metadata(w, peer_of(&active_master(w)));
+        recover_as_status_says(w, "volume-needs-rebuild", &["--erase"]);
+    }),
+    ("remove_ha_leaves_a_single_master_with_all_files", |w| {
+        let active = active_master(w);
+        w.mfsctl(&["remove-ha", "--yes"], 600).assert_exit(0);
+
+        w.sh(&active, "systemctl -q is-active moosefs-master");
+        for master in MASTERS {
+            w.sh(master, "! ls -d /sys/block/drbd* && ! pgrep -a 'keepalived|mfs-'");
+        }
+        verify_files(w, "a");
+        write_files(w, "b");
+    }),
+];
+
 pub const STANDBY_SCENARIOS: &[LabScenario] = &[
     ("active_master_is_refused_and_a_healthy_standby_left_alone", |w| {
         wait_until_in_sync(w, 300);
@@ -48,8 +68,7 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
     }),
     ("standby_has_invalid_drbd_metadata", |w| {
         let standby = peer_of(&active_master(w));
-        let last_mib = format!("$(($(blockdev --getsize64 {VOLUME}) / 1048576 - 1))");
-        w.sh(standby, &format!("{STOP_STANDBY} && dd if=/dev/zero of={VOLUME} bs=1M seek={last_mib} count=1 conv=fsync"));
+        destroy_drbd_metadata(w, standby);
 
         install_recorder(w, &["cl"], "", &[]);
         let busy_client = RecorderRun::start_with_load(w, "cl", "cl", "rebuild".into(), 16);
@@ -294,6 +313,13 @@ pub(super) fn complete_confirmations(
             return (args, None);
         }
     }
+}
+
+/// Stops the standby, and overwrites the end of its volume, where DRBD keeps its metadata.
+fn destroy_drbd_metadata(w: &LabWorld, standby: &str) {
+    let last_mib = format!("$(($(blockdev --getsize64 {VOLUME}) / 1048576 - 1))");
+    let overwrite = format!("dd if=/dev/zero of={VOLUME} bs=1M seek={last_mib} count=1 conv=fsync");
+    w.sh(standby, &format!("{STOP_STANDBY} && {overwrite}"));
 }
 
 /// Runs the command of the finding `id`, and asserts that the cluster has recovered.
