@@ -35,7 +35,10 @@ pub const SETUP: &[LabScenario] = &[("a_cluster_with_a_separate_metalogger", |w|
 /// Runs `node rebuild` and `remove-ha` once each, for the release check.
 pub const COMMAND_SCENARIOS: &[LabScenario] = &[
     ("the_standby_is_rebuilt", |w| {
+        // The cluster has one chunkserver, so files with the default goal would be endangered.
+        w.sh("cl", "mfssetgoal 1 /mnt/mfs");
         write_files(w, "a");
+
         destroy_drbd_metadata(w, peer_of(&active_master(w)));
         recover_as_status_says(w, "volume-needs-rebuild", &["--erase"]);
     }),
