@@ -167,8 +167,7 @@ fn backup_dir(w: &LabWorld) -> PathBuf {
 }
 
 /// Installs the group's release from the project's git history unless it is installed already, and
-/// returns the executable. The releases share their compiled dependencies with each other and with
-/// `scripts/try-cargo-install`.
+/// returns the executable.
 fn build_earlier_release(w: &LabWorld) -> PathBuf {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = checkout.join("target/releases").join(w.variant);
@@ -177,26 +176,10 @@ fn build_earlier_release(w: &LabWorld) -> PathBuf {
         return program;
     }
 
-    let mut cargo = Command::new("cargo");
-    cargo.args([
-        "install",
-        "-q",
-        "--locked",
-        "--debug",
-        "--git",
-        &format!("file://{}", checkout.display()),
-        "--rev",
-        w.variant,
-        "mfsctl",
-    ]);
-    cargo
-        .arg("--root")
-        .arg(&root)
-        .arg("--target-dir")
-        .arg(checkout.join("target/from-git"))
-        .env_remove("CFLAGS");
+    let mut install = Command::new(checkout.join("scripts/install-from-git"));
+    install.arg(&root).args(["--rev", w.variant]);
     assert!(
-        cargo.status().unwrap().success(),
+        install.status().unwrap().success(),
         "{} does not build: is this a clone with its whole history?",
         w.variant
     );
