@@ -1,1 +1,1 @@
-# Generation of these scripts: 74
+# Generation of these scripts: 75

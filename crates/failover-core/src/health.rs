@@ -34,6 +34,8 @@ impl FailoverCore {
             return;
         }
 
+        self.end_head_start_of_connected_peer();
+
         if let Some(problem) = self.health_problem() {
             self.failed_checks = self.failed_checks.saturating_add(1);
             self.passed_checks = 0;
@@ -55,6 +57,17 @@ impl FailoverCore {
                 self.has_standby_lost_quorum = false;
                 self.set_healthy(true);
             }
+        }
+    }
+
+    /// Stops waiting for a peer that has been connected for the whole of its head start. Otherwise
+    /// that wait would begin only after the resync, and prolong the time without a standby.
+    fn end_head_start_of_connected_peer(&mut self) {
+        self.connected_checks =
+            if self.observed.is_connected() { self.connected_checks.saturating_add(1) } else { 0 };
+
+        if self.connected_checks >= CHECKS_AFTER_LOST_QUORUM {
+            self.has_standby_lost_quorum = false;
         }
     }
 
@@ -246,6 +259,18 @@ mod tests {
     use super::*;
     use crate::{CoreEvent, NodeObservation};
 
+    /// Returns what a Secondary observes while it is in sync with its peer.
+    fn in_sync_with(peer_role: DrbdRole) -> NodeObservation {
+        NodeObservation {
+            role: DrbdRole::Secondary,
+            peer_role,
+            link: DrbdLinkState::Connected,
+            disk: DrbdDiskState::UpToDate,
+            peer_disk: DrbdDiskState::UpToDate,
+            ..NodeObservation::default()
+        }
+    }
+
     /// Returns whether a Secondary is healthy three ticks after the end of a resync, during which
     /// no witness has answered.
     fn is_healthy_after_resync(was_healthy: bool, peer_role: DrbdRole) -> bool {
@@ -254,14 +279,7 @@ mod tests {
         core.runtime.requested_role = RequestedRole::Backup;
         core.runtime.healthy = was_healthy;
         core.runtime.peer_may_hold_votes = true;
-        let in_sync = NodeObservation {
-            role: DrbdRole::Secondary,
-            peer_role,
-            link: DrbdLinkState::Connected,
-            disk: DrbdDiskState::UpToDate,
-            peer_disk: DrbdDiskState::UpToDate,
-            ..NodeObservation::default()
-        };
+        let in_sync = in_sync_with(peer_role);
 
         for now in [1_000, 2_000, 3_000] {
             core.handle_event(now, &in_sync, CoreEvent::Tick, &mut Vec::new());
@@ -279,5 +297,34 @@ mod tests {
         assert!(!is_healthy_after_resync(true, DrbdRole::Primary));
         assert!(!is_healthy_after_resync(false, DrbdRole::Primary));
         assert!(!is_healthy_after_resync(false, DrbdRole::Secondary));
+    }
+
+    /// Returns how many ticks after the end of its resync a standby that had lost its quorum is
+    /// healthy again.
+    fn ticks_until_healthy_after(resync_ticks: u32) -> u32 {
+        let mut core = FailoverCore { has_standby_lost_quorum: true, ..FailoverCore::default() };
+        core.runtime.rollback_check.confirmed = true;
+
+        core.observed = NodeObservation {
+            disk: DrbdDiskState::Inconsistent,
+            ..in_sync_with(DrbdRole::Primary)
+        };
+        for _ in 0..resync_ticks {
+            core.update_health();
+        }
+
+        core.observed = in_sync_with(DrbdRole::Primary);
+        let is_healthy_after_tick = |_: &u32| {
+            core.update_health();
+            core.runtime.healthy
+        };
+        (1..60).find(is_healthy_after_tick).expect("the standby becomes healthy")
+    }
+
+    #[test]
+    fn the_resync_counts_towards_the_peers_head_start_after_an_outage() {
+        assert_eq!(ticks_until_healthy_after(0), 8);
+        assert_eq!(ticks_until_healthy_after(3), 5);
+        assert_eq!(ticks_until_healthy_after(20), 2);
     }
 }

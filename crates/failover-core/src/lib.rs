@@ -166,7 +166,9 @@ pub struct FailoverCore {
     failed_checks: u32,
     /// The number of consecutive ticks without a health problem.
     passed_checks: u32,
-    /// Whether this node is unhealthy because it lost its quorum as the standby.
+    /// The number of consecutive ticks during which DRBD was connected.
+    connected_checks: u32,
+    /// Whether this node lost its quorum as the standby, and has yet to let its peer recover first.
     has_standby_lost_quorum: bool,
     /// Since when keepalived has taken no part in elections although this standby is healthy.
     keepalived_stuck_since: Option<Millis>,

@@ -54,7 +54,7 @@ fn rare_schedules_violate_no_invariant() {
     for seed in [2_533, 163_731, 266_740, 290_487, 898_148, 949_155] {
         assert_no_violation(seed, Simulation::new);
     }
-    for seed in [25_806, 131_423, 164_353, 220_282, 290_442, 629_525] {
+    for seed in [25_806, 131_423, 164_353, 169_618, 220_282, 290_442, 629_525] {
         assert_no_violation(seed, |seed| Simulation::during_upgrade(seed, false));
     }
 }
