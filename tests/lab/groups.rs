@@ -216,6 +216,11 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("doctor-slow", inventory!("slow"), &[doctor_slow::SCENARIOS]).timed(),
     // Versions
     ScenarioGroup::new("rolling-upgrade", inventory!("upgrade"), &[rolling_upgrade::SCENARIOS]),
+    ScenarioGroup::new(
+        "upgrade-chunk-counts",
+        inventory!("upgrade"),
+        &[START, rolling_upgrade::CHUNK_COUNT_SCENARIOS],
+    ),
     ScenarioGroup::new("upgrade-from-4ddd1b8", SMALL, &[released::SCENARIOS])
         .variant("4ddd1b8")
         .timed(),

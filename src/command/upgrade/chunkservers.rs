@@ -22,8 +22,7 @@ use crate::workflow::master;
 use crate::workflow::operation::Operation;
 use crate::workflow::switchover::verify::StallTimer;
 
-/// Time without an increase after which a chunkserver's chunk count is considered final. The
-/// remaining chunks were deleted in the meantime.
+/// Time without an increase after which a chunkserver's chunk count is considered final.
 const CHUNK_COUNT_SETTLE_TIME: Duration = Duration::from_secs(15);
 /// Maximum wait for the chunk counters to settle before the preflight checks run.
 const COUNTER_SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -245,8 +244,7 @@ fn upgrade_one_chunkserver(
 }
 
 /// Waits until the chunkserver is connected, runs the new program, has scanned its disks and found
-/// them usable, and reports `expected_chunks` again. A count above half of that is accepted once it
-/// has stopped rising.
+/// them usable, and has registered its chunks. It had `expected_chunks` before the upgrade.
 ///
 /// The timeout restarts whenever the disk scan makes progress.
 fn wait_for_chunkserver_return(
@@ -256,7 +254,7 @@ fn wait_for_chunkserver_return(
     timeout: Duration,
 ) -> std::result::Result<(), String> {
     let cluster = operation.cluster;
-    let mut highest = (0, Instant::now());
+    let mut registration = ChunkRegistration::new(expected_chunks, Instant::now());
     let mut last_scan_progress: Vec<(String, Option<u8>, u32)> = Vec::new();
     operation.wait_until(&format!("{} is back", node.name), timeout, |operation, since| {
         let master_report = master::fetch_master_report(cluster, &mut operation.fleet)?;
@@ -292,20 +290,46 @@ fn wait_for_chunkserver_return(
             return Err(format!("disk {} is {}{percent}", bad.path, bad.state_label()));
         }
 
-        if server.chunks > highest.0 {
-            highest = (server.chunks, Instant::now());
+        registration.check_complete(server.chunks, &master_report.chunks, Instant::now())
+    })
+}
+
+/// Tracks how many chunks a restarted chunkserver has registered with the master.
+struct ChunkRegistration {
+    expected: u32,
+    highest: u32,
+    last_increase: Instant,
+}
+
+impl ChunkRegistration {
+    fn new(expected: u32, now: Instant) -> Self {
+        Self { expected, highest: 0, last_increase: now }
+    }
+
+    /// Records the current count, and succeeds if the chunkserver has all the chunks it should have.
+    ///
+    /// The expected count is only an estimate, because the master keeps deleting and moving chunks.
+    /// A lower count is therefore accepted once it has stopped rising. If at least half of the
+    /// chunks are gone, no chunk of the cluster may lack a replica either.
+    fn check_complete(
+        &mut self,
+        registered: u32,
+        cluster_chunks: &ChunkMatrix,
+        now: Instant,
+    ) -> std::result::Result<(), String> {
+        if registered > self.highest {
+            self.highest = registered;
+            self.last_increase = now;
         }
-        if server.chunks >= expected_chunks
-            || (highest.1.elapsed() > CHUNK_COUNT_SETTLE_TIME && highest.0 > expected_chunks / 2)
-        {
+
+        let has_settled = now.duration_since(self.last_increase) > CHUNK_COUNT_SETTLE_TIME;
+        let has_most_chunks = self.highest > self.expected / 2;
+        let is_fully_replicated = describe_unsafe_chunks(None, cluster_chunks).is_empty();
+        if registered >= self.expected || has_settled && (has_most_chunks || is_fully_replicated) {
             return Ok(());
         }
-        Err(format!(
-            "{} of its {} registered",
-            server.chunks,
-            format_count(expected_chunks, "chunk is")
-        ))
-    })
+        Err(format!("{registered} of its {} registered", format_count(self.expected, "chunk is")))
+    }
 }
 
 /// Waits until every chunk has its copies in two counts that are [`HEALTHY_RECOUNT_INTERVAL`]
@@ -418,6 +442,58 @@ fn describe_halted_state(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::health::testing::healthy_master_report;
+
+    /// Feeds `(seconds since the restart, registered chunks)` to a new registration, and returns
+    /// the verdict on the last count.
+    fn check_counts(
+        expected: u32,
+        counts: &[(u64, u32)],
+        cluster_chunks: &ChunkMatrix,
+    ) -> std::result::Result<(), String> {
+        let restart = Instant::now();
+        let mut registration = ChunkRegistration::new(expected, restart);
+        let verdicts = counts.iter().map(|&(seconds, count)| {
+            let now = restart + Duration::from_secs(seconds);
+            registration.check_complete(count, cluster_chunks, now)
+        });
+        verdicts.collect::<Vec<_>>().pop().unwrap()
+    }
+
+    #[test]
+    fn chunks_that_the_master_deleted_or_moved_are_not_waited_for() {
+        let healthy = healthy_master_report().chunks;
+
+        assert_eq!(check_counts(1, &[(5, 0), (20, 0)], &healthy), Ok(()));
+        assert_eq!(check_counts(1000, &[(5, 10), (21, 10)], &healthy), Ok(()));
+    }
+
+    #[test]
+    fn a_rising_chunk_count_is_waited_for_until_it_is_complete() {
+        let healthy = healthy_master_report().chunks;
+
+        assert!(check_counts(1000, &[(5, 10), (21, 900), (30, 900)], &healthy).is_err());
+        assert_eq!(check_counts(1000, &[(5, 10), (6, 1000)], &healthy), Ok(()));
+    }
+
+    #[test]
+    fn a_low_chunk_count_is_not_accepted_while_replicas_may_be_missing() {
+        let faults: [fn(&mut ChunkMatrix); 4] = [
+            |chunks| chunks.all.missing = 1,
+            |chunks| chunks.all.endangered = 1,
+            |chunks| chunks.all.undergoal = 1,
+            |chunks| chunks.progress.connecting = true,
+        ];
+
+        for add_fault in faults {
+            let mut chunks = healthy_master_report().chunks;
+            add_fault(&mut chunks);
+
+            let verdict = check_counts(1000, &[(5, 500), (600, 500)], &chunks);
+            assert_eq!(verdict, Err("500 of its 1000 chunks are registered".to_owned()));
+            assert_eq!(check_counts(1000, &[(5, 501), (21, 501)], &chunks), Ok(()));
+        }
+    }
 
     #[test]
     fn only_transient_preflight_failures_are_waited_for() {

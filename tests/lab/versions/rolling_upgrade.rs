@@ -17,6 +17,7 @@ const TIMEOUT_SECS: u64 = 1500;
 /// Prints the start time of the chunkserver's process, in ticks since boot.
 const PRINT_START_TIME: &str = "cut -d' ' -f22 /proc/$(systemctl show -p MainPID \
                                 moosefs-chunkserver | cut -d= -f2)/stat";
+const LIST_CHUNK_FILES: &str = "find /mnt/mfs1 -name \"chunk_*.mfs\"";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_provisioned_cluster_starts", |w| {
@@ -271,6 +272,58 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl1", "rm -r /mnt/mfs/three");
     }),
 ];
+
+/// Upgrades in which cs1 comes back with fewer chunks than mfsctl counted before its restart.
+pub const CHUNK_COUNT_SCENARIOS: &[LabScenario] = &[
+    ("chunks_deleted_during_the_upgrade_are_not_waited_for", |w| {
+        write_small_files(w, "/mnt/mfs/deleted", 3);
+        replace_chunkserver_binary(w, "cs1");
+        let is_counted = "grep -q 'chunks=[1-9]' /var/lib/mfsctl/maintenance/172.16.9.43:9422";
+        assert!(kill_upgrade_at(w, "m1", is_counted));
+
+        // Truncation frees the chunks at once, whereas deleted files would stay in the trash.
+        w.sh("cl1", "truncate -s 0 /mnt/mfs/deleted/*");
+        w.wait_until("cs1", &format!("[ -z \"$({LIST_CHUNK_FILES})\" ]"), 400);
+
+        w.wait_until_unlocked(["m1", "m2"]);
+        w.mfsctl(&["upgrade", "chunkservers", "--yes", "--wait", "2m"], TIMEOUT_SECS)
+            .assert_exit(0);
+        assert!(runs_installed_binary(w, "cs1"));
+        w.sh("m1", "mfscli -n -H 172.16.9.47 -SCS | grep 172.16.9.43 | grep maintenance_off");
+    }),
+    ("chunkserver_that_returns_without_its_chunks_halts_the_upgrade", |w| {
+        write_small_files(w, "/mnt/mfs/lost", 1);
+        CHUNKSERVERS.iter().for_each(|s| replace_chunkserver_binary(w, s));
+        w.sh(
+            "cs1",
+            &format!(
+                "mkdir -p /run/systemd/system/moosefs-chunkserver.service.d && printf \
+                 '[Service]\\nExecStartPre={LIST_CHUNK_FILES} -delete\\nExecStartPre=rm -f \
+                 /mnt/mfs1/.chunkdb\\n' \
+                 >/run/systemd/system/moosefs-chunkserver.service.d/lose-chunks.conf && \
+                 systemctl daemon-reload"
+            ),
+        );
+
+        let upgrade = ["upgrade", "chunkservers", "--yes", "--accept-goal-1", "--wait", "1m"];
+        w.mfsctl(&upgrade, TIMEOUT_SECS)
+            .assert_exit(4)
+            .assert_output(&["waiting until cs1 is back: 0 of its", "not upgraded: cs2, cs3"]);
+        assert!(!runs_installed_binary(w, "cs2") && !runs_installed_binary(w, "cs3"));
+    }),
+];
+
+/// Creates `directory` with 30 files of one chunk each, and waits for their `goal` replicas.
+fn write_small_files(w: &LabWorld, directory: &str, goal: u8) {
+    w.sh(
+        "cl1",
+        &format!(
+            "mkdir {directory} && cd {directory} && mfssetgoal {goal} . && for name in $(seq 30); \
+             do echo text >$name; done && sync ./*"
+        ),
+    );
+    wait_until_fully_replicated(w);
+}
 
 /// Suspends the chunkserver as soon as its stop begins, and keeps doing so, because systemd resumes
 /// the processes that it stops.
