@@ -278,14 +278,21 @@ pub const CHUNK_COUNT_SCENARIOS: &[LabScenario] = &[
     ("chunks_deleted_during_the_upgrade_are_not_waited_for", |w| {
         write_small_files(w, "/mnt/mfs/deleted", 3);
         replace_chunkserver_binary(w, "cs1");
-        let is_counted = "grep -q 'chunks=[1-9]' /var/lib/mfsctl/maintenance/172.16.9.43:9422";
-        assert!(kill_upgrade_at(w, "m1", is_counted));
+
+        // A failed start halts the upgrade, which has stored the chunk count for its next run.
+        set_commands_before_start(w, "cs1", &["false"]);
+        w.mfsctl(&["upgrade", "chunkservers", "--yes", "--wait", "1m"], TIMEOUT_SECS)
+            .assert_exit(4)
+            .assert_output(&["in maintenance, which expires in"]);
+        w.sh("m1", "grep 'chunks=30' /var/lib/mfsctl/maintenance/172.16.9.43:9422");
+        set_commands_before_start(w, "cs1", &[]);
+        w.sh("cs1", "systemctl reset-failed && systemctl start moosefs-chunkserver");
+        w.wait_until("m1", "mfscli -n -H 172.16.9.47 -SCS -s '|' | grep '9.43|.*on|30|'", 120);
 
         // Truncation frees the chunks at once, whereas deleted files would stay in the trash.
         w.sh("cl1", "truncate -s 0 /mnt/mfs/deleted/*");
         w.wait_until("cs1", &format!("[ -z \"$({LIST_CHUNK_FILES})\" ]"), 400);
 
-        w.wait_until_unlocked(["m1", "m2"]);
         w.mfsctl(&["upgrade", "chunkservers", "--yes", "--wait", "2m"], TIMEOUT_SECS)
             .assert_exit(0);
         assert!(runs_installed_binary(w, "cs1"));
@@ -294,16 +301,8 @@ pub const CHUNK_COUNT_SCENARIOS: &[LabScenario] = &[
     ("chunkserver_that_returns_without_its_chunks_halts_the_upgrade", |w| {
         write_small_files(w, "/mnt/mfs/lost", 1);
         CHUNKSERVERS.iter().for_each(|s| replace_chunkserver_binary(w, s));
-        w.sh(
-            "cs1",
-            &format!(
-                "mkdir -p /run/systemd/system/moosefs-chunkserver.service.d && printf \
-                 '[Service]\\nExecStartPre={LIST_CHUNK_FILES} -delete\\nExecStartPre=rm -f \
-                 /mnt/mfs1/.chunkdb\\n' \
-                 >/run/systemd/system/moosefs-chunkserver.service.d/lose-chunks.conf && \
-                 systemctl daemon-reload"
-            ),
-        );
+        let delete_chunks = format!("{LIST_CHUNK_FILES} -delete");
+        set_commands_before_start(w, "cs1", &[&delete_chunks, "rm -f /mnt/mfs1/.chunkdb"]);
 
         let upgrade = ["upgrade", "chunkservers", "--yes", "--accept-goal-1", "--wait", "1m"];
         w.mfsctl(&upgrade, TIMEOUT_SECS)
@@ -312,6 +311,20 @@ pub const CHUNK_COUNT_SCENARIOS: &[LabScenario] = &[
         assert!(!runs_installed_binary(w, "cs2") && !runs_installed_binary(w, "cs3"));
     }),
 ];
+
+/// Makes systemd run these commands before each start of the node's chunkserver, instead of those
+/// from an earlier call.
+fn set_commands_before_start(w: &LabWorld, node: &str, commands: &[&str]) {
+    let directory = "/run/systemd/system/moosefs-chunkserver.service.d";
+    let settings: String = commands.iter().map(|line| format!("ExecStartPre={line}\n")).collect();
+    w.sh(
+        node,
+        &format!(
+            "mkdir -p {directory} && echo '[Service]\n{settings}' >{directory}/test.conf && \
+             systemctl daemon-reload"
+        ),
+    );
+}
 
 /// Creates `directory` with 30 files of one chunk each, and waits for their `goal` replicas.
 fn write_small_files(w: &LabWorld, directory: &str, goal: u8) {
