@@ -147,13 +147,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("failed_chunkserver_halts_the_upgrade_and_the_others_are_untouched", |w| {
         let began = CHUNKSERVERS.map(|s| w.sh(s, PRINT_START_TIME));
         // Make every start of the unit fail, whatever is installed.
-        w.sh(
-            "cs1",
-            "mkdir -p /etc/systemd/system/moosefs-chunkserver.service.d && printf \
-             '[Service]\\nExecStartPre=/bin/false\\n' \
-             >/etc/systemd/system/moosefs-chunkserver.service.d/broken.conf && systemctl \
-             daemon-reload",
-        );
+        set_commands_before_start(w, "cs1", &["/bin/false"]);
 
         let ran = w
             .mfsctl(&["upgrade", "chunkservers", "--yes", "--wait", "1m"], TIMEOUT_SECS)
@@ -169,11 +163,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             (began[1].clone(), began[2].clone())
         );
 
-        w.sh(
-            "cs1",
-            "rm /etc/systemd/system/moosefs-chunkserver.service.d/broken.conf && systemctl \
-             daemon-reload",
-        );
+        set_commands_before_start(w, "cs1", &[]);
     }),
     ("chunkservers_are_upgraded_stuck_ones_too_while_a_client_writes", |w| {
         let client = RecorderRun::start(w, "cl1", "cl2", "servers".to_owned());
