@@ -1,1 +1,1 @@
-# Generation of these scripts: 75
+# Generation of these scripts: 76

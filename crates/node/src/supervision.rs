@@ -5,6 +5,7 @@
 //! expires after 30 seconds, and keepalived leaves the election. The watchdog device reboots a
 //! Primary after the device's own timeout.
 
+pub mod killed_agent;
 pub mod lease;
 pub mod lease_guard;
 mod systemd_watchdog;

@@ -1,8 +1,7 @@
 //! The lock that lets only one process on a node run the failover core. The entry points are
 //! [`try_lock_core`] and [`lock_core_for_daemon`].
 
-use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt;
+use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use crate::machine::LocalMachine;
 use crate::settings::HaSettings;
 use crate::subprocess::try_spawn_thread;
 use crate::supervision::AgentSupervision;
+use crate::supervision::killed_agent::find_killed_lock_holder;
 use crate::{files, log_message};
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub fn lock_core_for_daemon(
 
     log_message("waits for another mfs-ha that decides on this node");
     while !files::try_lock_within(&dir, ATTEMPT_TIMEOUT) {
-        if is_holder_dead(settings, &dir) && is_disconnected_primary(settings) {
+        if find_killed_lock_holder(settings).is_some() && is_disconnected_primary(settings) {
             log_message("that process has ended, and only waits for the volume: continuing");
             let dir = Arc::clone(&dir);
             let _ =
@@ -60,25 +60,4 @@ pub fn lock_core_for_daemon(
 fn is_disconnected_primary(settings: &HaSettings) -> bool {
     let state = LocalMachine::new(&settings.proc).read_drbd_state(settings);
     state.is_primary() && !state.is_connected()
-}
-
-/// Returns whether the main thread of the process that has locked `dir` has exited.
-fn is_holder_dead(settings: &HaSettings, dir: &File) -> bool {
-    let Ok(metadata) = dir.metadata() else { return false };
-    let device = metadata.dev();
-    let file_id = format!(
-        "{:02x}:{:02x}:{}",
-        rustix::fs::major(device),
-        rustix::fs::minor(device),
-        metadata.ino()
-    );
-
-    let locks = fs::read_to_string(settings.proc.join("locks")).unwrap_or_default();
-    let holder = locks.lines().find_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
-        [_, "FLOCK", _, _, pid, file, ..] if file == file_id => pid.parse().ok(),
-        _ => None,
-    });
-
-    let state = holder.and_then(|pid| LocalMachine::new(&settings.proc).scheduler_state(pid));
-    matches!(state, Some(('Z', _)))
 }

@@ -2,7 +2,7 @@
 //! has not renewed its lease. The entry point is [`run_lease_guard`].
 //!
 //! It writes the file `health`, so it works with every configuration of keepalived, and keepalived
-//! needs no reload for it.
+//! needs no reload for it. It also restarts a killed agent whose death systemd cannot see.
 
 use std::sync::Arc;
 use std::thread;
@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use agent_status::LEASE_EXPIRED_MESSAGE;
 
+use super::killed_agent::restart_killed_agent;
 use super::lease::HealthLease;
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::disk_worker::{self, DiskWorker};
 use crate::machine::uptime_ms;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
+use crate::tick::BackgroundTask;
 use crate::{journal, log_message, memory_protection};
 
 const CHECK_INTERVAL_SECS: u64 = 2;
@@ -34,6 +36,7 @@ pub fn run_lease_guard(settings: &HaSettings) -> ! {
 
     let files = StateFiles::new(settings);
     let settings = Arc::new(settings.clone());
+    let restart_task = BackgroundTask::default();
     let mut last_lease = None;
     let mut silent_seconds = 0;
     loop {
@@ -41,6 +44,11 @@ pub fn run_lease_guard(settings: &HaSettings) -> ! {
         let lease = HealthLease::read(&settings);
         let was_renewed = lease != last_lease;
         last_lease.clone_from(&lease);
+
+        if !was_renewed {
+            let settings = Arc::clone(&settings);
+            restart_task.spawn_if_idle(move || restart_killed_agent(&settings));
+        }
 
         let starts_over = was_renewed || files.active_pause(uptime_ms() / 1000).is_some();
         silent_seconds = if starts_over { 0 } else { silent_seconds + CHECK_INTERVAL_SECS };

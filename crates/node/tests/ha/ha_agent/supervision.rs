@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
@@ -273,4 +274,53 @@ fn a_state_file_that_hangs_counts_as_unreadable_and_does_not_stop_the_loop() {
     wait_for_ticks(&node, 2);
     drop(holder);
     wait_for_file_content(&node, "run/health", "0");
+}
+
+/// The pid that [`guard_of_lock_holder`] gives to the process with the lock.
+const LOCK_HOLDER: u32 = 4242;
+const RESTART_CALL: &str = "systemctl --no-block try-restart mfs-ha.service";
+
+/// Starts a lease guard without an agent. The lock's holder has the scheduler state `holder_state`,
+/// and systemd reports `unit_properties` for the agent's unit.
+fn guard_of_lock_holder(holder_state: char, unit_properties: &str) -> (MasterSandbox, ChildGuard) {
+    let node = elected_master("");
+    node.fake_program("systemctl", &format!("printf '%s\\n' {unit_properties}"));
+
+    let run_dir = fs::metadata(node.path("run")).unwrap();
+    let (major, minor) = (rustix::fs::major(run_dir.dev()), rustix::fs::minor(run_dir.dev()));
+    let file_id = format!("{major:02x}:{minor:02x}:{}", run_dir.ino());
+    node.write("proc/locks", &format!("1: FLOCK  ADVISORY  WRITE {LOCK_HOLDER} {file_id} 0 EOF\n"));
+
+    fs::create_dir_all(node.path(&format!("proc/{LOCK_HOLDER}"))).unwrap();
+    node.write(
+        &format!("proc/{LOCK_HOLDER}/status"),
+        &format!(
+            "State:\t{holder_state}\nvoluntary_ctxt_switches:\t1\nnonvoluntary_ctxt_switches:\t1\n"
+        ),
+    );
+
+    let guard = node.spawn_ha(&["agent"]);
+    (node, guard)
+}
+
+#[test]
+fn guard_restarts_a_killed_agent_that_cannot_end() {
+    let (node, _guard) =
+        guard_of_lock_holder('Z', &format!("MainPID={LOCK_HOLDER} ActiveState=active"));
+
+    node.wait_until("it restarts the unit", |n| count_calls(n, RESTART_CALL) > 0);
+}
+
+#[test]
+fn guard_restarts_no_living_or_stopping_agent() {
+    let living = guard_of_lock_holder('S', &format!("MainPID={LOCK_HOLDER} ActiveState=active"));
+    let replaced = guard_of_lock_holder('Z', "MainPID=5000 ActiveState=active");
+    let stopping =
+        guard_of_lock_holder('Z', &format!("MainPID={LOCK_HOLDER} ActiveState=deactivating"));
+
+    for (node, _) in [&replaced, &stopping] {
+        node.wait_until("it has checked twice", |n| count_calls(n, "systemctl show") >= 2);
+        assert_eq!(count_calls(node, RESTART_CALL), 0);
+    }
+    assert_eq!(count_calls(&living.0, "systemctl"), 0);
 }
