@@ -87,6 +87,27 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
         wait_until_pair_is_healthy(w);
     }),
+    // The bound is the peer's first attempt to reconnect, which a step-down should precede.
+    ("a_killed_agent_that_waits_for_the_volume_is_restarted", |w| {
+        let active = active_master(w);
+        let agent = w.sh(&active, &format!("echo {AGENT_PID}")).trim().to_owned();
+
+        // Without the caches, the agent's next look at the volume blocks.
+        w.sh(&active, "sync && drbdadm suspend-io mfs");
+        let is_blocked = format!(
+            "echo 3 >/proc/sys/vm/drop_caches && sleep 1 && grep -q drbd_submit_bio \
+             /proc/{agent}/task/*/stack"
+        );
+        w.wait_until(&active, &is_blocked, 70);
+
+        w.sh(&active, &format!("kill -KILL {agent}"));
+        let is_replaced = format!("pid={AGENT_PID}; [ $pid != 0 ] && [ $pid != {agent} ]");
+        let delay = w.wait_until(&active, &is_replaced, 40);
+        w.sh(&active, &format!("grep -q zombie /proc/{agent}/status && drbdadm resume-io mfs"));
+
+        assert!(delay < Duration::from_secs(20), "the agent was restarted after {delay:?}");
+        wait_until_pair_is_healthy(w);
+    }),
     // An interrupted downgrade leaves the new unit with an older program.
     ("an_agent_that_sends_no_pings_is_not_restarted_for_ever", |w| {
         let standby = standby_master(w);
