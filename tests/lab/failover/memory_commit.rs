@@ -13,6 +13,7 @@ use crate::monitoring::doctor::active_master;
 use crate::provisioning::speed_notes::{assert_speed_is_forecast, assert_speed_is_measured};
 
 const TIMEOUT_SECS: u64 = 1500;
+const LOAD_WRITERS: u64 = 16;
 
 /// Boots the lab of `chaos.yaml` without its metaloggers, and provisions it. The group's variant is
 /// the Debian release.

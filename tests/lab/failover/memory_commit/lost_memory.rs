@@ -3,8 +3,8 @@
 use super::directories::DirectoryLoad;
 use super::single_faults::cut_power_during_pause;
 use super::{
-    enable_memory_commit, provision_without_metaloggers, wait_for_session_on_slow_disks,
-    wait_for_state,
+    LOAD_WRITERS, enable_memory_commit, provision_without_metaloggers,
+    wait_for_session_on_slow_disks, wait_for_state,
 };
 use crate::LabScenario;
 use crate::chaos::client::{RecorderRun, install_recorder};
@@ -38,7 +38,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(WRITER_NODE, "seq 100000 >/mnt/mfs/old && sync /mnt/mfs/old");
         let active = active_master(w);
         let pid = w.sh(&active, "systemctl show -P MainPID moosefs-master");
-        let client = RecorderRun::start(w, WRITER_NODE, READER_NODE, "setting".to_owned());
+        ChaosRunner::new(w).wait_for_chunkserver_uptime();
+        let client = RecorderRun::start_with_load(
+            w,
+            WRITER_NODE,
+            READER_NODE,
+            "setting".to_owned(),
+            LOAD_WRITERS,
+        );
 
         enable_memory_commit(w);
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0);

@@ -2,8 +2,8 @@
 
 use super::directories::DirectoryLoad;
 use super::{
-    enable_memory_commit, provision_without_metaloggers, wait_for_session_on_slow_disks,
-    wait_for_state,
+    LOAD_WRITERS, enable_memory_commit, provision_without_metaloggers,
+    wait_for_session_on_slow_disks, wait_for_state,
 };
 use crate::LabScenario;
 use crate::chaos::assert_runner_loses_nothing;
@@ -60,9 +60,10 @@ pub const SINGLE_FAULT_SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Injects each fault during a session, while files are written and directories made.
+/// Injects each fault during a session, under load and while one process makes directories.
 fn assert_no_loss(w: &LabWorld, faults: &[FaultScenario]) {
     let mut runner = ChaosRunner::new(w);
+    runner.load_writers = LOAD_WRITERS;
     runner.before_fault = |world| drop(wait_for_session_on_slow_disks(world));
     let directories = DirectoryLoad::start(w);
 
