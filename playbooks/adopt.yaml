@@ -13,10 +13,21 @@ gates:
   - chunkservers-connected
   - metaloggers-current
 stages:
+  - id: packages
+    title: Packages
+    on: masters
+    steps: [adopt-packages]
   - id: kept
     title: The current files are saved
     on: masters
     steps: [hostname, adopt-keep]
+    undo: [adopt-hand-back]
+  - id: barred
+    title: The old failover manager cannot start again
+    on: masters
+    after: [kept]
+    steps: [adopt-bar]
+    undo: [adopt-restart-manager]
   - id: witnesses
     title: Witnesses
     on: witnesses
@@ -24,7 +35,7 @@ stages:
   - id: standby
     title: The standby is prepared
     on: standby
-    after: [kept, witnesses]
+    after: [barred, witnesses]
     steps: [selinux, adopt-release, adopt-volume, firewall, master-unit, adopt-config, exports, ha-files, drbd-module, drbd-config, drbd-up, keepalived-config]
     undo: [adopt-undo]
   - id: serving

@@ -868,7 +868,13 @@ fn join_scripts(names: &[&str]) -> String {
 
 /// Returns `mfs-adopt.sh` with its helpers, as nodes receive it.
 fn adopt_script() -> String {
-    join_scripts(&["examine.sh", "replace.sh", "first-checkpoint.sh", "mfs-adopt.sh"])
+    join_scripts(&[
+        "examine.sh",
+        "replace.sh",
+        "first-checkpoint.sh",
+        "failover-manager.sh",
+        "mfs-adopt.sh",
+    ])
 }
 
 /// Returns a closure that runs `mfs-adopt.sh` with its paths redirected into the sandbox. The

@@ -1,17 +1,21 @@
 # Removes a hand-built failover setup from a master to make way for mfsctl's, and restores it on
-# request. Every command can be interrupted and run again. Requires examine.sh, replace.sh and
-# first-checkpoint.sh.
+# request. Every command can be interrupted and run again. Requires examine.sh, replace.sh,
+# first-checkpoint.sh and failover-manager.sh.
 #
 # usage: mfs-adopt.sh COMMAND ARGUMENT...
 #   keep active|standby PATH...  backs up the files and the unit states once, and records the role
+#   bar MANAGER RESOURCE         keeps pacemaker, heartbeat or ucarp from starting again
 #   release VIP PREFIX MOUNT_POINT
-#                                ends keepalived; only the master with the volume keeps VIP
+#                                ends the old manager; only the master with the volume keeps VIP
 #   empty DIRECTORY              empties an unmounted mount point into DIRECTORY.before-mfsctl
 #   single RESOURCE              renames other files that also define the DRBD resource
 #   put PATH MODE                writes standard input to a file owned by root:mfs
 #   undo RESOURCE MOUNT_POINT DATA_PATH [VIP]
 #                                restores the backup, but leaves moved metadata in DATA_PATH;
 #                                with VIP, it then waits until this master serves there
+#   restart_manager RESOURCE ACTIVE_NODE
+#                                after `undo` on both masters: starts the barred manager again
+#   hand_back [VIP]              after that on both masters: completes the undo
 #   retry CFG                    makes a chunkserver retry a lost master every second
 #   retry_undo CFG               restores the previous retry interval
 #   left                         succeeds if there is anything for `clear` to remove
@@ -74,36 +78,49 @@ keep() {
 # here VIP: prints `INTERFACE ADDRESS/PREFIX` for each assignment of the address on this node.
 here() { ip -o -4 addr show | awk -v vip="$1/" 'index($4, vip) == 1 { print $2, $4 }'; }
 
-# only_address INTERFACE ADDRESS/PREFIX: assigns the address with this prefix only. Other prefixes
-# are removed afterwards, so that the address stays reachable.
+# only_address INTERFACE ADDRESS/PREFIX [LABEL]: assigns the address with this prefix only. Other
+# prefixes are removed afterwards, so that the address stays reachable.
 only_address() {
-	here "${2%/*}" | grep -qxF "$1 $2" || ip addr add "$2" dev "$1" || fail "$2 cannot be added to $1"
+	here "${2%/*}" | grep -qxF "$1 $2" || ip addr add "$2" dev "$1" ${3:+label "$3"} || fail "$2 cannot be added to $1"
 	here "${2%/*}" | while read -r device address; do
 		[ "$address" = "$2" ] || ip addr del "$address" dev "$device"
 	done
-	here "${2%/*}" | grep -qxF "$1 $2" || ip addr add "$2" dev "$1" || fail "$2 is gone from $1"
+	here "${2%/*}" | grep -qxF "$1 $2" || ip addr add "$2" dev "$1" ${3:+label "$3"} || fail "$2 is gone from $1"
 }
 
 # belongs PID UNIT: succeeds if stopping the unit would end the process. Only systemd's own cgroup
 # hierarchy counts: a moved process stays in the unit's groups of the cgroup v1 controllers.
 belongs() { grep -qsE "^(0:|[0-9]+:name=systemd):.*$2" "/proc/$1/cgroup"; }
 
-# Kills keepalived, because a clean stop would remove the virtual IP and run the notify scripts. All
-# its processes are suspended first, so that none reacts to the death of another.
-end_keepalived() {
-	# An mfsmaster started by a notify script would end with keepalived's unit, so move it out.
-	for pid in $(pidof mfsmaster); do
-		belongs "$pid" keepalived || continue
-		for group in /sys/fs/cgroup/systemd /sys/fs/cgroup/unified /sys/fs/cgroup; do
-			! path_is -e "$group/cgroup.procs" || echo "$pid" 2>/dev/null >"$group/cgroup.procs"
-		done
-		! belongs "$pid" keepalived || fail "mfsmaster (process $pid) belongs to keepalived's unit, and would end with it"
+# leave_unit PID: moves a process out of its unit. 0 stands for the calling one.
+leave_unit() {
+	for group in /sys/fs/cgroup/systemd /sys/fs/cgroup/unified /sys/fs/cgroup; do
+		! path_is -e "$group/cgroup.procs" || echo "$1" 2>/dev/null >"$group/cgroup.procs" || :
 	done
-	pids=$(pidof keepalived)
-	if [ -n "$pids" ]; then
-		# shellcheck disable=SC2086  # several numbers
-		kill -STOP $pids && kill -KILL $pids
-	fi
+}
+
+# detach_master UNIT: moves an mfsmaster that a manager's script has started out of the manager's
+# unit, with which it would end.
+detach_master() {
+	for master in $(pidof mfsmaster); do
+		belongs "$master" "$1" || continue
+		leave_unit "$master"
+		! belongs "$master" "$1" || fail "mfsmaster (process $master) belongs to $1's unit, and would end with it"
+	done
+}
+
+# kill_at_once PID...: suspends all the processes first, so that none reacts to the death of another.
+kill_at_once() {
+	[ $# -gt 0 ] || return 0
+	kill -STOP "$@"
+	kill -KILL "$@"
+}
+
+# Kills keepalived, because a clean stop would remove the virtual IP and run the notify scripts.
+end_keepalived() {
+	detach_master keepalived
+	# shellcheck disable=SC2046  # several numbers
+	kill_at_once $(pidof keepalived)
 	systemctl stop keepalived
 	systemctl reset-failed keepalived 2>/dev/null
 	! pidof keepalived >/dev/null || fail 'keepalived runs again: something else starts it'
@@ -114,23 +131,29 @@ end_keepalived() {
 release() {
 	vip=$1 prefix=$2 mount_point=$3
 	if ! is_mounted "$mount_point"; then
+		end_manager "$mount_point"
 		end_keepalived
 		here "$vip" | while read -r device address; do ip addr del "$address" dev "$device"; done
 		[ -z "$(here "$vip")" ] || fail "$vip cannot be removed from this standby"
+		! read_manager || note_manager ended
 		return
 	fi
 
 	tries=0
 	until before=$(here "$vip" | head -n 1) && [ -n "$before" ]; do
 		tries=$((tries + 1))
-		[ $tries -lt 30 ] || fail "the old keepalived has removed $vip from the active master: see 'journalctl -u keepalived'"
+		[ $tries -lt 30 ] || fail "the old failover manager has removed $vip from the active master: see its log"
 		sleep 1
 	done
 
-	path_is -s "$kept/address" || echo "$before" >"$kept/address"
+	# Scripts that use ifconfig or ifdown find the address by its label.
+	label=$(ip -o -4 addr show | grep -F " $vip/" | grep -oE " ${before%% *}:[^ \\]+" | head -n 1)
+	path_is -s "$kept/address" || echo "$before$label" >"$kept/address"
+	end_manager "$mount_point"
 	end_keepalived
 	# Use the prefix with which the HA agent will remove the address.
 	only_address "${before%% *}" "$vip/$prefix"
+	! read_manager || note_manager ended
 }
 
 # pour FROM TO: moves all entries of FROM into TO without overwriting. Fails if any are left.
@@ -198,17 +221,21 @@ mute() {
 	# If mfsmaster is running, disable notify_master too, which could restart it.
 	! pidof mfsmaster >/dev/null || as_backup='[[:space:]]*notify(_backup|_fault|_master)?[[:space:]]+'
 	wrap
-	demoting | while read -r path; do
+	demoting | mute_scripts || fail 'what keepalived calls cannot be replaced for a moment'
+}
+# mute_scripts: empties the scripts whose paths are on standard input, until `unmute`.
+mute_scripts() {
+	while read -r path; do
 		copy=$kept/muted$path
-		path_is -e "$copy" || { mkdir -p "${copy%/*}" && cp "$path" "$copy.new" && sync && mv "$copy.new" "$copy" && sync; } || exit
-		{ prepare "$path" && echo '#!/bin/sh' >"$draft" && replace; } || exit
-	done || fail 'what keepalived calls cannot be replaced for a moment'
+		path_is -e "$copy" || { mkdir -p "${copy%/*}" && cp "$path" "$copy.new" && sync && mv "$copy.new" "$copy" && sync; } || return
+		{ prepare "$path" && echo '#!/bin/sh' >"$draft" && replace; } || return
+	done
 }
 unmute() {
 	path_is -d "$kept/muted" || return 0
 	find "$kept/muted" -type f ! -name '*.new' | while read -r copy; do
 		{ prepare "${copy#"$kept/muted"}" && cat "$copy" >"$draft" && replace; } || exit
-	done || fail "what keepalived calls cannot be put back: copies are in $kept/muted"
+	done || fail "the old failover scripts cannot be put back: copies are in $kept/muted"
 	rm -rf "$kept/muted"
 }
 
@@ -225,6 +252,7 @@ serves() {
 undo() {
 	resource=$1 mount_point=$2 data=$3 vip=${4:-}
 	path_is -s "$kept/state" || return 0
+	if read_manager && [ "$manager_phase" = ended ]; then note_manager barred; fi
 	if path_is -x /usr/local/sbin/mfs-ha && path_is -e /etc/mfs-ha.conf; then
 		# Pause automatic failover, so that ending keepalived does not move the service.
 		/usr/local/sbin/mfs-ha hold 600 'the adoption is undone' || fail 'automatic failover cannot be paused'
@@ -234,8 +262,8 @@ undo() {
 		systemctl stop mfs-ha mfs-ha-agent 2>/dev/null
 	fi
 	if path_is -s "$kept/address" && is_mounted "$mount_point"; then
-		read -r device address <"$kept/address"
-		only_address "$device" "$address"
+		read -r device address label <"$kept/address"
+		only_address "$device" "$address" "$label"
 	fi
 	while read -r path; do
 		rm -f "$path.mfsctl-previous"
@@ -268,7 +296,7 @@ undo() {
 	drbdadm adjust "$resource" >/dev/null 2>&1 || fail "drbdadm adjust $resource fails: run it there to see why"
 	if is_mounted "$mount_point"; then
 		rm -rf "$mount_point/.mfs-ha"
-		mute
+		read_manager || mute
 	fi
 	while read -r unit active enabled; do
 		case $enabled in enabled) systemctl -q enable "$unit" ;; disabled) systemctl -q disable "$unit" ;; esac
@@ -277,6 +305,9 @@ undo() {
 			systemctl -q disable "drbd@$resource.target" "drbd-lvchange@$resource.service" 2>/dev/null
 		[ "$unit=$active" != keepalived=active ] || systemctl start keepalived || fail 'the old keepalived does not start'
 	done <"$kept/units"
+	# Any other manager starts only when the HA agent is gone from both masters.
+	if read_manager; then return; fi
+
 	# Wait four adverts, so that the serving master is elected before its peer's keepalived starts.
 	if is_mounted "$mount_point"; then
 		interval=$(sed -n 's/^[[:space:]]*advert_int[[:space:]]*\([0-9]*\).*/\1/p' /etc/keepalived/keepalived.conf | head -n 1)
@@ -284,6 +315,11 @@ undo() {
 	fi
 	unmute
 	[ -z "$vip" ] || serves "$vip"
+	discard_backup
+}
+
+# Deletes the HA agent's state, and the backup of the restored files.
+discard_backup() {
 	rm -rf /run/mfs-ha /var/lib/mfsctl/pending
 	# These two directories hold saved metadata.
 	if path_is -d /var/lib/mfs-ha; then
@@ -364,6 +400,6 @@ finish() { note 'done'; }
 word=${1:-}
 [ $# -eq 0 ] || shift
 case $word in
-keep | release | empty | single | put | undo | retry | retry_undo | left | clear | boot | finish) "$word" "$@" ;;
+keep | bar | release | empty | single | put | undo | restart_manager | hand_back | retry | retry_undo | left | clear | boot | finish) "$word" "$@" ;;
 *) fail "unknown word: $word" ;;
 esac

@@ -24,8 +24,8 @@ const NAME: &str = "moosefs";
 /// The facts about MooseFS on one host. The default describes a host without MooseFS.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MooseFsFacts {
-    /// Running processes of MooseFS, and keepalived. A warm mfsmaster is listed only after its
-    /// promotion, and that of a restore never.
+    /// Running processes of MooseFS and of failover managers. A warm mfsmaster is listed only after
+    /// its promotion, and that of a restore never.
     pub processes: Vec<DaemonProcess>,
     /// The processes that run outside their systemd units, by process id.
     pub stray_daemons: BTreeMap<u32, StrayDaemon>,
@@ -76,7 +76,7 @@ pub struct MooseFsFacts {
     pub cgi_modes: BTreeMap<String, u32>,
 }
 
-/// A running process of MooseFS or keepalived.
+/// A running process of MooseFS or of a failover manager.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DaemonProcess {
     pub pid: u32,

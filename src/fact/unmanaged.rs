@@ -10,6 +10,7 @@ pub mod config;
 mod discovery;
 pub mod draft;
 pub mod ha_config;
+pub mod manager;
 mod mount_params;
 pub mod mounts;
 pub mod remark;
@@ -88,6 +89,8 @@ pub struct UnmanagedMachine {
     pub files: FileFacts,
     /// DRBD's effective configuration; empty if `drbdadm` is missing or rejects its files.
     pub drbd_dump: String,
+    /// What Pacemaker or Heartbeat reports, if one of them runs.
+    pub manager_report: manager::ManagerReport,
     /// The answer of the machine's mfsmaster, if one runs.
     pub master_report: Option<Result<Box<MasterReport>, String>>,
     /// The answer of each mfschunkserver that runs, by its port.

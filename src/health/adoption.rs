@@ -6,7 +6,10 @@ use std::net::Ipv4Addr;
 
 use super::preflight::version_differences;
 use crate::fact::HostFacts;
-use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_keepalived};
+use crate::fact::adoption::{
+    AdoptionStage, FailoverManager, adoption_stage, has_unmanaged_failover,
+    has_unmanaged_keepalived, old_manager,
+};
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::mount::MountFacts;
 use crate::fact::package::PackageFacts;
@@ -37,7 +40,7 @@ pub fn remaining_adoption_work<'a>(
     let from = step::active_master(cluster, state);
     let to = cluster.peer(from);
     let progress_of = |node: &Node| match facts_of(state, &node.name) {
-        Some(facts) => Ok((adoption_stage(facts), has_unmanaged_keepalived(facts))),
+        Some(facts) => Ok((adoption_stage(facts), has_unmanaged_failover(facts))),
         None => Err(unreachable_refusal(node, step::survey_failure_reason(state, &node.name))),
     };
     let (from_stage, from_by_hand) = progress_of(from)?;
@@ -79,9 +82,10 @@ pub fn find_adoption_blockers(
         found: format!("{}: {}", node.name, refusal.found),
         ..refusal
     };
+    let manager = old_manager(facts).map(|(manager, _)| manager);
     for node in cluster.masters() {
         let unmanaged_config = facts_of(state, &node.name)
-            .filter(|facts| has_unmanaged_keepalived(facts))
+            .filter(|facts| manager.is_none() && has_unmanaged_keepalived(facts))
             .and_then(|facts| facts.files.content(KEEPALIVED_CONF));
         blockers.extend(
             unmanaged_config
@@ -92,7 +96,7 @@ pub fn find_adoption_blockers(
 
     blockers.extend(
         facts_of(state, &cluster.peer(from).name)
-            .and_then(|other| check_same_versions(&facts.packages, &other.packages)),
+            .and_then(|other| check_same_versions(&facts.packages, &other.packages, manager)),
     );
     for node in &cluster.nodes {
         let Some(facts) = facts_of(state, &node.name) else { continue };
@@ -119,13 +123,17 @@ fn find_active_master_blockers(
         || !facts.moosefs.is_running("mfsmaster")
         || !facts.network.has_address(cluster.vip.address)
     {
+        let mut fix =
+            "the volume, mfsmaster and the virtual IP must first be on the same master".to_owned();
+        if adoption_stage(facts) != AdoptionStage::NotStarted {
+            fix += "; `mfsctl adopt --undo` starts the old failover setup again";
+        }
         blockers.push(StepRefusal {
             found: format!(
                 "{} is not Primary, is not running mfsmaster, or does not hold {}",
                 from.name, cluster.vip.address
             ),
-            fix: "the volume, mfsmaster and the virtual IP must first be on the same master"
-                .to_owned(),
+            fix,
         });
     }
 
@@ -224,8 +232,19 @@ pub fn check_drbd_in_sync(drbd: &DrbdResource) -> Option<StepRefusal> {
 
 /// Returns a refusal if the two masters have different versions of MooseFS, the DRBD tools or
 /// keepalived. An adoption does not move the service between such masters.
-pub fn check_same_versions(first: &PackageFacts, second: &PackageFacts) -> Option<StepRefusal> {
-    let differences = version_differences(first, second);
+///
+/// Beside another `manager`, keepalived may be missing, because the adoption installs it.
+pub fn check_same_versions(
+    first: &PackageFacts,
+    second: &PackageFacts,
+    manager: Option<FailoverManager>,
+) -> Option<StepRefusal> {
+    let mut packages = [first.clone(), second.clone()];
+    if manager.is_some() && !packages.iter().all(|facts| facts.is_installed("keepalived")) {
+        packages.iter_mut().for_each(|facts| drop(facts.installed.remove("keepalived")));
+    }
+
+    let differences = version_differences(&packages[0], &packages[1]);
     (!differences.is_empty()).then(|| StepRefusal {
         found: format!("the masters have different versions: {}", differences.join("; ")),
         fix: "install the same versions on both, on the standby first".to_owned(),
@@ -375,6 +394,27 @@ mod tests {
         let mut world = StepFixture::new();
         world.state.insert("node2".into(), Err("no route".into()));
         assert!(remaining_adoption_work(&world.cluster, &world.state).is_err());
+    }
+
+    #[test]
+    fn a_manager_that_is_not_retired_leaves_everything_to_do() {
+        let is_all_left = |world: &StepFixture| {
+            let remaining = remaining_adoption_work(&world.cluster, &world.state).unwrap();
+            matches!(remaining, RemainingAdoptionWork::Everything(..))
+        };
+        let mut world = StepFixture::new();
+        world.add_process("node1", "pacemakerd");
+        assert!(is_all_left(&world));
+
+        world.set_file("node1", ha_layout::HA_CONF, "NODE=node1\n", 0o600);
+        assert!(!is_all_left(&world), "it has other work on a provisioned master");
+
+        world.set_file("node1", ha_layout::ADOPTION_STATE_FILE, "standby\n", 0o600);
+        world.set_file("node1", ha_layout::ADOPTION_MANAGER_FILE, "pacemaker barred\n", 0o644);
+        assert!(is_all_left(&world), "it has moved the service itself");
+
+        world.set_file("node1", ha_layout::ADOPTION_MANAGER_FILE, "pacemaker ended\n", 0o644);
+        assert!(!is_all_left(&world));
     }
 
     #[test]

@@ -13,9 +13,11 @@ use super::adoption::{
     check_daemons_packaged, check_drbd_in_sync, check_keepalived_only_holds_vip,
     check_same_versions, check_units_not_masked, check_volume_is_xfs,
 };
+use crate::fact::adoption::FailoverManager;
 use crate::fact::file::FileFact;
 use crate::fact::unmanaged::UnmanagedMachine;
 use crate::fact::unmanaged::draft::InventoryDraft;
+use crate::fact::unmanaged::manager::{running_manager, ucarp_addresses};
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
 use crate::fact::unmanaged::roles::{
     self, find_vrrp_instance, keepalived_config_path, keepalived_config_text,
@@ -35,12 +37,16 @@ pub fn assess_unmanaged_cluster(
 ) {
     let masters: Vec<&UnmanagedMachine> =
         machines.iter().filter(|m| has_role(draft, m, NodeRole::Master)).collect();
-    check_vip_on_active_master(draft.vip.0, &masters, remarks);
+    let manager = masters.iter().find_map(|machine| running_manager(machine));
+    check_vip_on_active_master(draft.vip.0, &masters, manager, remarks);
     master_lists::check_master_lists(draft, machines, remarks);
     for machine in &masters {
+        // Beside another manager, keepalived's file is an unused sample.
+        let keepalived =
+            if manager.is_none() { keepalived_config_text(machine) } else { String::new() };
         let blockers = [
             check_volume_is_xfs(&machine.mounts, &draft.mount_point),
-            check_keepalived_only_holds_vip(&keepalived_config_text(machine), draft.vip.0),
+            check_keepalived_only_holds_vip(&keepalived, draft.vip.0),
         ];
         blockers.into_iter().flatten().for_each(|refusal| {
             remarks.add_for_machine(RemarkSeverity::Blocker, machine, refusal.found, refusal.fix)
@@ -62,7 +68,7 @@ pub fn assess_unmanaged_cluster(
     }
 
     if let [first, second] = masters.as_slice()
-        && let Some(refusal) = check_same_versions(&first.packages, &second.packages)
+        && let Some(refusal) = check_same_versions(&first.packages, &second.packages, manager)
     {
         remarks.add_for_cluster(RemarkSeverity::Blocker, refusal.found, refusal.fix);
     }
@@ -104,7 +110,10 @@ pub fn assess_unmanaged_cluster(
         );
     }
 
-    check_failover_scripts(draft, &masters, remarks);
+    if manager.is_none() {
+        check_failover_scripts(draft, &masters, remarks);
+    }
+    check_fencing(&masters, remarks);
     check_metalogger_and_exports(draft, machines, remarks);
     check_readable_secrets(machines, remarks);
     for machine in machines.iter().filter(|m| has_role(draft, m, NodeRole::Chunkserver)) {
@@ -158,6 +167,7 @@ fn has_role(draft: &InventoryDraft, machine: &UnmanagedMachine, role: NodeRole) 
 fn check_vip_on_active_master(
     vip: Ipv4Addr,
     masters: &[&UnmanagedMachine],
+    manager: Option<FailoverManager>,
     remarks: &mut AdoptionRemarks,
 ) {
     let Some(serving) = masters.iter().find(|m| m.daemon("mfsmaster").is_some()) else { return };
@@ -184,11 +194,13 @@ fn check_vip_on_active_master(
             "stop keepalived on the master without mfsmaster".to_owned(),
         ),
     };
+    let fix = manager
+        .map_or(fix, |manager| format!("make {manager} move it to {} alone", serving.name()));
     remarks.add_for_cluster(RemarkSeverity::Blocker, message, fix);
 }
 
-/// Adds a blocker if keepalived is configured with the virtual IP on a machine that is not one of
-/// the two masters.
+/// Adds a blocker if keepalived or UCARP is configured with the virtual IP on a machine that is not
+/// one of the two masters.
 ///
 /// mfsctl's masters send their adverts only to each other. That machine would elect itself and hold
 /// the address in addition to the active master.
@@ -206,6 +218,16 @@ fn check_no_third_vrrp_member(
             machine,
             format!("keepalived is also configured with {vip} on this node, which is not a master"),
             fix,
+        );
+    }
+
+    if ucarp_addresses(machine).contains(&vip) {
+        remarks.add_for_machine(
+            RemarkSeverity::Blocker,
+            machine,
+            format!("UCARP is also configured with {vip} on this node, which is not a master"),
+            "this node would take the virtual IP from the masters: stop UCARP on it, and remove it \
+             from /etc/network/interfaces or your boot scripts",
         );
     }
 }
@@ -353,8 +375,7 @@ pub fn find_boot_and_cron_conflicts(
     blockers
 }
 
-/// Adds the risks of the existing failover setup: a missing or stopped keepalived, faulty
-/// keepalived scripts, and the lack of DRBD fencing.
+/// Adds the risks of a missing or stopped keepalived, and of faulty keepalived scripts.
 fn check_failover_scripts(
     draft: &InventoryDraft,
     masters: &[&UnmanagedMachine],
@@ -427,7 +448,10 @@ fn check_failover_scripts(
             "failover works only once",
         );
     }
+}
 
+/// Adds a risk if DRBD has no fencing policy.
+fn check_fencing(masters: &[&UnmanagedMachine], remarks: &mut AdoptionRemarks) {
     let fences = |m: &&UnmanagedMachine| {
         m.concat_files(|path| path.starts_with("/etc/drbd"))
             .lines()

@@ -41,6 +41,7 @@ pub fn survey_unmanaged_machine(
         unmanaged::discovery_probe(),
         unmanaged::replication_probe(),
         unmanaged::drbd_dump_probe(),
+        unmanaged::manager::manager_probe(),
         units,
         packages,
     ];
@@ -87,6 +88,11 @@ pub fn survey_unmanaged_machine(
         disks,
         discovery: running,
         drbd_dump: output_text(&outputs, unmanaged::DRBD_DUMP_PROBE_NAME).to_owned(),
+        manager_report: unmanaged::manager::parse_manager_report(output_text(
+            &outputs,
+            unmanaged::manager::PROBE_NAME,
+        ))
+        .map_err(with_node_name)?,
         ..UnmanagedMachine::default()
     };
 

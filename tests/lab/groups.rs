@@ -13,8 +13,8 @@ use crate::operations::{
 };
 use crate::platforms::{cgroup_v1, lived_in, routed_vip, selinux, servers, ubuntu_tools};
 use crate::provisioning::{
-    adopt, adopt_drbd, adopt_plain, bad_environment, cluster_removal, config_trial, convert,
-    guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
+    adopt, adopt_drbd, adopt_managers, adopt_plain, bad_environment, cluster_removal, config_trial,
+    convert, guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
 };
 use crate::recovery::{backup, only_copy, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
@@ -80,6 +80,24 @@ pub const GROUPS: &[ScenarioGroup] = &[
         &[adopt::DISCOVERY_SCENARIOS, adopt_plain::SCENARIOS],
     )
     .variant(adopt::PLAIN_MOOSEFS_4),
+    ScenarioGroup::new(
+        "adopt-pacemaker",
+        inventory!("adopt-managers"),
+        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+    )
+    .variant("pacemaker"),
+    ScenarioGroup::new(
+        "adopt-heartbeat",
+        inventory!("adopt-managers"),
+        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+    )
+    .variant("heartbeat"),
+    ScenarioGroup::new(
+        "adopt-ucarp-pair",
+        inventory!("adopt-managers"),
+        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+    )
+    .variant("ucarp"),
     ScenarioGroup::new("adopt-variations", inventory!("guides"), &[guides::variations::SCENARIOS]),
     ScenarioGroup::new(
         "adopt-storage",

@@ -2,6 +2,7 @@
 
 pub mod adopt;
 pub mod adopt_drbd;
+pub mod adopt_managers;
 pub mod adopt_plain;
 pub mod adopt_variants;
 pub mod bad_environment;

@@ -46,7 +46,11 @@ fn all_scripts_pass_shellcheck() {
             "mfs-releases.sh" => {
                 assert_script_is_clean(&name, &[apt.as_str(), &read(&name)].concat())
             }
-            "mfs-adopt.sh" | "mfs-adopt-baseline.sh" => assert_script_is_clean(
+            "mfs-adopt.sh" => {
+                let parts = ["examine.sh", "replace.sh", "failover-manager.sh", &name];
+                assert_script_is_clean(&name, &parts.map(read).concat())
+            }
+            "mfs-adopt-baseline.sh" => assert_script_is_clean(
                 &name,
                 &[read("examine.sh"), replace.clone(), read(&name)].concat(),
             ),
@@ -71,8 +75,13 @@ fn all_scripts_pass_shellcheck() {
             "mfs-unmount.sh" => {
                 assert_script_is_clean(&name, &[mounted.as_str(), &read(&name)].concat())
             }
-            "apt-lists.sh" | "examine.sh" | "mfs-mounted.sh" | "mfs-reconnects.sh"
-            | "replace.sh" | "single-master.sh" => {}
+            "apt-lists.sh"
+            | "examine.sh"
+            | "failover-manager.sh"
+            | "mfs-mounted.sh"
+            | "mfs-reconnects.sh"
+            | "replace.sh"
+            | "single-master.sh" => {}
             _ if name.ends_with(".sh") => assert_script_is_clean(&name, &read(&name)),
             _ => {}
         }

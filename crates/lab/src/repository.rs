@@ -42,6 +42,8 @@ const PACKAGE_SETS: &[&str] = &[
     "gnupg gpg gpgv",
     "python3",
 ];
+/// The set for pairs that are built by hand in order to adopt them. Only the default release has it.
+const FAILOVER_MANAGERS: &str = "pacemaker pacemaker-cli-utils corosync heartbeat resource-agents";
 
 /// The directory of a cache entry that the package server serves. It holds `debian/dists/…`,
 /// `debian/pool/…` and the public key.
@@ -56,7 +58,11 @@ pub fn ensure_repository(
     image: &DiskImage,
     progress: ProgressCallback<'_>,
 ) -> Result<PathBuf> {
-    let sets = PACKAGE_SETS.join("\n").replace("WEB", suite.web_interface_packages());
+    let mut sets = PACKAGE_SETS.join("\n").replace("WEB", suite.web_interface_packages());
+    if suite == DebianSuite::Bookworm {
+        sets = format!("{sets}\n{FAILOVER_MANAGERS}");
+    }
+
     let installed =
         fs::read_to_string(&image.dpkg_status).map_err(LabError::io(&image.dpkg_status))?;
     let dir =

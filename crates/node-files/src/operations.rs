@@ -49,6 +49,13 @@ declare_files! {
     ADOPTED_DIR = "/var/lib/mfsctl/adopted", Masters, Tree, WithData;
     /// How far the adoption has progressed.
     ADOPTION_STATE_FILE = "/var/lib/mfsctl/adopted/state", Masters, Text, WithData;
+    /// `MANAGER PHASE`: how far the adoption has retired Pacemaker, Heartbeat or UCARP.
+    ADOPTION_MANAGER_FILE = "/var/lib/mfsctl/adopted/manager", Masters, Text, WithData;
+    /// Keeps the unit of that manager from starting.
+    RETIRED_MANAGER_DROP_IN = "/etc/systemd/system/*.service.d/zz-retired.conf",
+        Masters, Text, Operator;
+    /// Replaces UCARP's program, and does nothing.
+    RETIRED_UCARP = "**/ucarp", Masters, Program, Operator;
     /// Moves the metadata into its directory during an adoption.
     ADOPTION_MOVE_SCRIPT = "/var/lib/mfsctl/adopted/move", Masters, Program, ByCommand;
     /// Runs that script. Its name sorts after that of mfsctl's own drop-in.
@@ -56,8 +63,8 @@ declare_files! {
         Masters, Text, ByCommand;
     /// mfsmaster's settings with that directory, until the metadata is there.
     ADOPTED_MASTER_CFG = "/etc/mfs/mfsmaster.cfg.adopted", Masters, Shared, ByCommand;
-    /// What an adoption has moved aside: a file for the DRBD resource, or the content of the mount
-    /// point.
+    /// What an adoption has moved aside: a file for the DRBD resource, the content of the mount
+    /// point, or UCARP's program.
     MOVED_BY_ADOPTION = "**/*.before-mfsctl", Masters, Tree, Operator;
     /// What worked before an adoption, and the daemons' original files.
     ADOPTION_BASELINE_DIR = "/var/lib/mfsctl/before-adoption", All, Tree, ByCommand;

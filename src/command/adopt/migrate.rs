@@ -23,7 +23,7 @@ use crate::health::requirements::BLOCKING_CHECKS;
 use crate::health::unmanaged;
 use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
-use crate::inventory::model::Node;
+use crate::inventory::model::{Node, NodeRole};
 use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::report;
@@ -41,8 +41,8 @@ use crate::workflow::switchover::{self, SwitchoverDirection, SwitchoverOutcome};
 use crate::workflow::vip_probe::ensure_no_vip_conflict;
 
 /// Stages of the `adopt` playbook that run before the switchover.
-const PREPARATION_STAGES: [&str; 7] =
-    ["kept", "witnesses", "standby", "serving", "joins", "copies", "retry"];
+const PREPARATION_STAGES: [&str; 9] =
+    ["packages", "kept", "barred", "witnesses", "standby", "serving", "joins", "copies", "retry"];
 /// Stages of the `adopt` playbook that perform the switchover.
 const SWITCHOVER_STAGES: [&str; 5] = ["elect", "elected", "release", "take-over", "settle"];
 /// Maximum time for the prepared standby to become ready to take over. It includes the wait for
@@ -171,6 +171,7 @@ fn prepare_and_switch_over(
         record_baseline(operation, baseline)?;
     }
     measure_commit_speed(operation);
+    let job = install_packages(operation, job, results)?;
     prepare_masters(operation, job, direction, results)?;
     equalize_replicas(operation, direction, results)?;
 
@@ -256,6 +257,36 @@ fn print_adoption_plan(
         direction.from.name,
     );
     if args.dry_run { report::print_data(&text) } else { report::print_message(&text) }
+}
+
+/// Installs the packages that the masters lack, and plans the preparation again, because
+/// keepalived's configuration depends on its version. After a failure, it ends the operation.
+fn install_packages<'a>(
+    operation: &mut Operation,
+    mut job: PlaybookJob<'a>,
+    results: &mut HostResults,
+) -> Result<PlaybookJob<'a>> {
+    let scope = PlanScope::for_stages(&["packages"]);
+    let installation =
+        PlaybookJob::new("adopt", job.cluster, scope, adoption_run_options(), job.state.clone())?;
+    if installation.plan.is_empty() {
+        return Ok(job);
+    }
+
+    let stage_results = operation.converge(installation)?;
+    let failures = run::format_stop_reasons(&stage_results);
+    run::merge_results(results, stage_results);
+    if !failures.is_empty() || operation.interrupt.is_requested() {
+        operation.journal_end_as(RunResult::Incomplete, results);
+        let reason = format!(
+            "the packages are not installed\n{}",
+            operation.masker.mask(&failures.join("\n"))
+        );
+        return Err(unfinished_error(operation, reason.trim_end()));
+    }
+
+    job.replan(operation.observe_hosts(&job.cluster.names_with_role(NodeRole::Master)))?;
+    Ok(job)
 }
 
 /// Runs the preparation stages. If they fail or are interrupted, undoes them, ends the operation

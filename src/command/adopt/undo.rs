@@ -6,7 +6,7 @@ use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::adoption::{AdoptionStage, adoption_stage};
 use crate::health::adoption::RemainingAdoptionWork;
-use crate::inventory::layout::high_availability::HA_CONF;
+use crate::inventory::layout::high_availability::{HA_CONF, HA_UNIT};
 use crate::inventory::model::{Node, NodeRole};
 use crate::playbook;
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
@@ -15,7 +15,7 @@ use crate::step::{ClusterState, facts_of};
 use crate::workflow::discard::{ensure_peer_is_not_newer, is_live_replica};
 use crate::workflow::operation::Operation;
 
-/// Restores the saved files and the old keepalived setup of a partly adopted cluster, after
+/// Restores the saved files and the old failover setup of a partly adopted cluster, after
 /// confirmation. Refuses once the service has moved.
 pub fn run_adopt_undo(
     operation: &mut Operation,
@@ -39,13 +39,19 @@ pub fn run_adopt_undo(
     let has_agent = |node: &Node| {
         facts_of(state, &node.name).is_some_and(|facts| facts.files.content(HA_CONF).is_some())
     };
+    // Before the HA agent's first start, there is no quorum, and nothing has promoted a master.
+    let was_agent_started =
+        [from, to].iter().filter_map(|node| facts_of(state, &node.name)).any(|facts| {
+            let unit = facts.units.get(HA_UNIT);
+            unit.is_enabled() || unit.is_active()
+        });
     let is_replicated =
         facts_of(state, &to.name).is_some_and(|facts| is_live_replica(operation.cluster, facts));
-    if has_agent(from) && has_agent(to) && !is_replicated {
+    if has_agent(from) && has_agent(to) && was_agent_started && !is_replicated {
         ensure_peer_is_not_newer(operation, state, from)?;
     }
 
-    let scope = PlanScope::for_stages(&["standby", "serving", "retry"]);
+    let scope = PlanScope::for_stages(&["kept", "barred", "standby", "serving", "retry"]);
     let plan = plan::build_plan(
         &playbook::load_embedded_playbook("adopt")?,
         operation.cluster,
@@ -54,7 +60,7 @@ pub fn run_adopt_undo(
         &adoption_run_options(),
     )?;
     let description = format!(
-        "the saved files and the old keepalived setup will be restored on {} and {}; {} keeps \
+        "the saved files and the old failover setup will be restored on {} and {}; {} keeps \
          serving",
         from.name, to.name, from.name
     );
@@ -82,7 +88,7 @@ pub fn run_adopt_undo(
 /// began them, and returns the result for each host.
 ///
 /// Of the two masters, the active one (`from`) is restored first, so that it wins the election
-/// again.
+/// again. Pacemaker, Heartbeat or UCARP starts only when the HA agent is gone from both.
 pub fn undo_preparation(
     operation: &mut Operation,
     plan: &ClusterPlan,
@@ -91,9 +97,38 @@ pub fn undo_preparation(
 ) -> HostResults {
     let chunkservers =
         operation.cluster.nodes_with_role(NodeRole::Chunkserver).map(|node| (node, "retry"));
-    let mut results = HostResults::new();
-    for (node, stage) in chunkservers.chain([(from, "serving"), (to, "standby")]) {
-        results.entry(node.name.clone()).or_default().done.push((stage.to_owned(), String::new()));
+    let mut results = undo_stages(operation, plan, &Vec::from_iter(chunkservers));
+
+    let rounds: [&[(&Node, &str)]; 4] = [
+        &[(from, "serving"), (to, "standby")],
+        &[(from, "barred")],
+        &[(to, "barred")],
+        &[(from, "kept"), (to, "kept")],
+    ];
+    for round in rounds {
+        let round_results = undo_stages(operation, plan, round);
+        let has_failed = !run::format_stop_reasons(&round_results).is_empty();
+        for (node, result) in round_results {
+            let total = results.entry(node).or_default();
+            total.done.extend(result.done);
+            total.stopped = result.stopped.or(total.stopped.take());
+        }
+        if has_failed {
+            break;
+        }
     }
-    operation.undo_plan(plan, &results)
+    results
+}
+
+/// Runs the undo actions of each stage on its node, in the reverse order of the playbook.
+fn undo_stages(
+    operation: &mut Operation,
+    plan: &ClusterPlan,
+    stages: &[(&Node, &str)],
+) -> HostResults {
+    let mut begun = HostResults::new();
+    for &(node, stage) in stages {
+        begun.entry(node.name.clone()).or_default().done.push((stage.to_owned(), String::new()));
+    }
+    operation.undo_plan(plan, &begun)
 }

@@ -53,7 +53,8 @@ fn processes_script(cluster: &Cluster, node: &Node) -> String {
          section uptime; read -r up rest </proc/uptime; echo \"$up\"\n",
     );
     let daemons = "^[0-9]+ \
-                   \\((mfsmaster|mfschunkserver|mfsmetalogger|mfscgiserv|mfsgui|mfsmount|keepalived)\\) ";
+                   \\((mfsmaster|mfschunkserver|mfsmetalogger|mfscgiserv|mfsgui|mfsmount|keepalived|\
+                   pacemakerd|heartbeat|ucarp)\\) ";
     let loggers = moosefs_layout::port_for_metaloggers(cluster);
     let servers = moosefs_layout::port_for_chunkservers(cluster);
     if node.has_role(NodeRole::Master) {

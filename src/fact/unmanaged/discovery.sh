@@ -3,7 +3,7 @@
 for p in /proc/[0-9]*; do
   read -r n 2>/dev/null <"$p/comm" || continue
   [ "$n" != mount.moosefs ] || n=mfsmount
-  case $n in mfsmaster | mfsmetalogger | mfschunkserver | mfsmount | mfscgiserv | keepalived | ucarp | pacemakerd | heartbeat) ;; *) continue ;; esac
+  case $n in mfsmaster | mfsmetalogger | mfschunkserver | mfsmount | mfscgiserv | keepalived | ucarp | pacemakerd | heartbeat | sbd) ;; *) continue ;; esac
   u=$(sed -nE 's,^(0:|[0-9]+:name=systemd):.*/([^/]*\.service)$,\2,p' "$p/cgroup" 2>/dev/null | head -n 1)
   [ "$u" != mfs-warm.service ] || continue
   echo "@${p#/proc/}|$n|$u|$(readlink "$p/cwd")"
@@ -33,7 +33,7 @@ for f in /etc/mfs/*.cfg /etc/mfs*.cfg \
   $(sed -nE 's/^[[:space:]]*[A-Z_]+_FILENAME[[:space:]]*=[[:space:]]*([^#[:space:]]+).*/\1/p' /etc/mfs/*.cfg 2>/dev/null) \
   $(sed 's/^[[:space:]]*#.*//' /etc/fstab /etc/rc.local /etc/mfs/mfsmount.cfg 2>/dev/null | grep -oE 'mfs(cfg|pass)file=/[^,"'\'';[:space:]]+' | cut -d = -f 2-) \
   /etc/drbd.conf /etc/drbd.d/* /etc/keepalived/* /etc/keepalived/*/* /etc/sysconfig/keepalived /etc/default/keepalived \
-  /etc/mfs-ha.conf /etc/fstab /etc/hosts /etc/exports /etc/network/interfaces /etc/network/interfaces.d/* \
+  /etc/ha.d/ha.cf /etc/ha.d/haresources /etc/mfs-ha.conf /etc/fstab /etc/hosts /etc/exports /etc/network/interfaces /etc/network/interfaces.d/* \
   /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
   /etc/apt/sources.list /etc/apt/sources.list.d/* /etc/yum.repos.d/*; do
   [ ! -f "$f" ] || echo "$f"

@@ -5,6 +5,7 @@ mod chunkserver;
 mod exports;
 mod ha_settings;
 mod ip_map;
+mod manager_duties;
 mod master;
 mod nodes;
 mod process;
@@ -26,7 +27,7 @@ pub use web_monitor::{WebMonitor, WebMonitorReach};
 use super::ha_config::DrbdResourceConfig;
 use super::remark::AdoptionRemarks;
 use super::roles::find_vrrp_instance;
-use super::{RESOURCE_MANAGERS, UCARP, UnmanagedMachine, roles};
+use super::{UnmanagedMachine, manager, roles};
 use crate::inventory::model::{
     ChunkDisk, ChunkserverInstance, ClientMount, DaemonSettings, ExportRule, IpMapSection,
     NodeRole, TopologyEntry, VersionLine,
@@ -102,11 +103,14 @@ pub fn draft_inventory(
     let pair = roles::find_master_pair(machines)?;
     let active = pair.active;
     let masters = [active, pair.standby];
-    refuse_cluster_managers(&masters, &[RESOURCE_MANAGERS.as_slice(), &[UCARP]].concat())?;
+    let setup = manager::read_manager_setup(masters)?;
 
-    let vip = roles::find_virtual_ip(machines, masters).ok_or(
-        "neither master has a keepalived.conf with a virtual IP: mfsctl does not know which \
-         address clients connect to",
+    let shared = setup
+        .as_ref()
+        .map_or_else(|| roles::keepalived_addresses(masters), manager::ManagerSetup::addresses);
+    let vip = roles::find_virtual_ip(machines, masters, &shared).ok_or(
+        "neither keepalived, Pacemaker, Heartbeat nor UCARP has a virtual IP on the masters: \
+         mfsctl does not know which address clients connect to",
     )?;
     let prefix = address_in_vip_network(active, vip).map(|own| own.prefix);
     let prefix = prefix.ok_or_else(|| {
@@ -121,6 +125,14 @@ pub fn draft_inventory(
     let nodes = draft_nodes(machines, &cluster, remarks)?;
     for machine in masters {
         ha_settings::check_ha_configuration(machine, &pair.resource.name, vip, remarks);
+    }
+    if let Some(setup) = &setup {
+        let service = manager_duties::MasterService {
+            vip,
+            resource: &pair.resource.name,
+            mount_point: &data.mount_point,
+        };
+        manager_duties::check_manager_duties(setup, &service, remarks);
     }
 
     Ok(InventoryDraft {
@@ -154,8 +166,8 @@ fn refuse_cluster_managers(
             unit.or(master.daemon(process).map(|_| process))
         });
         if let Some(manager) = running {
-            let advice = "mfsctl only adopts clusters that use keepalived, so first move the \
-                          virtual IP to keepalived, and disable that program";
+            let advice = "mfsctl replaces that program only around a pair with DRBD, so disable \
+                          it, or choose another master";
             return Err(format!(
                 "{manager} runs on {}, and would also perform failovers: {advice}",
                 master.name()

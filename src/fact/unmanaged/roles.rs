@@ -371,17 +371,22 @@ pub fn choose_node_names(machines: &[UnmanagedMachine]) -> Vec<String> {
     machines.iter().map(name).collect()
 }
 
-/// Returns the virtual IP through which daemons and mounts reach the master, or else keepalived's
-/// first one. keepalived may hold others for other services.
-pub fn find_virtual_ip(
-    machines: &[UnmanagedMachine],
-    masters: [&UnmanagedMachine; 2],
-) -> Option<Ipv4Addr> {
-    let virtuals: Vec<Ipv4Addr> = masters
+/// Returns the virtual IPs in the masters' configurations of keepalived.
+pub fn keepalived_addresses(masters: [&UnmanagedMachine; 2]) -> Vec<Ipv4Addr> {
+    masters
         .iter()
         .flat_map(|m| ha_config::parse_vrrp_instances(&keepalived_config_text(m)))
         .flat_map(|vrrp| vrrp.addresses)
-        .collect();
+        .collect()
+}
+
+/// Returns the one of `virtuals` through which daemons and mounts reach the master, or else the
+/// first. The failover manager may hold others for other services.
+pub fn find_virtual_ip(
+    machines: &[UnmanagedMachine],
+    masters: [&UnmanagedMachine; 2],
+    virtuals: &[Ipv4Addr],
+) -> Option<Ipv4Addr> {
     let default_name_addresses =
         masters.iter().filter_map(|m| m.discovery.names.get(DEFAULT_MASTER_HOST));
     let named = default_name_addresses

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use super::draft::{InventoryDraft, draft_inventory};
 use super::remark::{AdoptionRemarks, RemarkSeverity};
 use super::{RunningDaemon, UnmanagedMachine, render};
+use crate::fact::adoption::FailoverManager;
 use crate::fact::block::{BlockDevice, PhysicalVolume};
 use crate::fact::disk::DiscoveredDisk;
 use crate::fact::file::{FileAttributes, FileFact};
@@ -176,6 +177,23 @@ pub fn runbook_cluster() -> Vec<UnmanagedMachine> {
     let servers = [("node3", 43), ("node4", 44), ("node5", 45)].map(chunkserver);
     // The operator may name them in any order.
     [node6, node2].into_iter().chain(servers).chain([node1]).collect()
+}
+
+/// Returns the runbook's machines, whose masters run `manager` with `command_line` instead of
+/// keepalived.
+pub fn cluster_with_manager(manager: FailoverManager, command_line: &str) -> Vec<UnmanagedMachine> {
+    let mut machines = runbook_cluster();
+    for master in [1, 5] {
+        machines[master].units.0.remove("keepalived.service");
+        add_daemon(
+            &mut machines[master],
+            manager.process(),
+            Some(&manager.unit()),
+            "/",
+            command_line,
+        );
+    }
+    machines
 }
 
 /// Returns the runbook's machines, with one file added or replaced on the machine at `index`.

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use crate::fact::network::InterfaceAddress;
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
-use crate::fact::unmanaged::{UCARP, UnmanagedMachine, ha_config, roles};
+use crate::fact::unmanaged::{UCARP, UnmanagedMachine, ha_config, manager, roles};
 use crate::inventory::layout::high_availability::KEEPALIVED_CONF;
 
 /// Adds a blocker for keepalived or UCARP on the `old` master, on one of the `new_masters`, or on
@@ -98,13 +98,7 @@ fn find_keepalived(machine: &UnmanagedMachine) -> Option<AddressMover> {
 
 fn find_ucarp(machine: &UnmanagedMachine) -> Option<AddressMover> {
     let (unit, program) = UCARP;
-    let processes = machine.discovery.daemons.iter().filter(|process| process.name == program);
-    let running = processes.filter_map(|process| process.option_value("-a", Some("--addr")));
-
-    let interfaces = machine.concat_files(|path| path.starts_with("/etc/network/interfaces"));
-    let at_boot = interfaces.lines().filter_map(|line| line.trim().strip_prefix("ucarp-vip"));
-    let addresses =
-        Vec::from_iter(running.chain(at_boot).filter_map(|text| text.trim().parse().ok()));
+    let addresses = manager::ucarp_addresses(machine);
 
     let has_unit = machine.units.get(unit).is_active() || machine.units.get(unit).is_enabled();
     if addresses.is_empty() && !has_unit && machine.daemon(program).is_none() {

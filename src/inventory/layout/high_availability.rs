@@ -3,7 +3,7 @@
 
 use node_files::ha;
 pub use node_files::high_availability::*;
-pub use node_files::operations::{ADOPTED_DIR, ADOPTION_STATE_FILE};
+pub use node_files::operations::{ADOPTED_DIR, ADOPTION_MANAGER_FILE, ADOPTION_STATE_FILE};
 
 use super::super::model::{Cluster, Node, NodeRole};
 pub use super::moosefs::MASTER_UNIT;
@@ -107,6 +107,7 @@ pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
                 HA_CONF,
                 ADOPTED_DIR,
                 ADOPTION_STATE_FILE,
+                ADOPTION_MANAGER_FILE,
                 HA_UNIT_FILE,
                 HA_AGENT_UNIT_FILE,
                 WARM_UNIT_FILE,

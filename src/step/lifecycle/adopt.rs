@@ -2,12 +2,14 @@
 //! The previous setup is backed up, and is restored if the switchover does not follow. The entry
 //! point is [`STEPS`].
 
+mod manager;
+
 use std::time::Duration;
 
 use moosefs::metadata::sha256_hex;
 use node_files::operations::{ADOPTION_DROP_IN, ADOPTION_MOVE_SCRIPT};
 
-use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_keepalived};
+use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_failover, old_manager};
 use crate::fact::capability;
 use crate::fact::file::FileFact;
 use crate::fact::unmanaged::config::parse_fstab_mounts;
@@ -18,6 +20,8 @@ use crate::step::config::{fstab, managed_block};
 use crate::step::ha_agent::{installation, switchover};
 use crate::step::moosefs::daemon::script_command;
 use crate::step::moosefs::{client, daemon_config, master};
+use crate::step::os::package::install_action;
+use crate::step::os::repository::package_family;
 use crate::step::storage::drbd;
 use crate::step::{
     ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of,
@@ -30,9 +34,29 @@ pub const STEPS: &[StepDefinition] = &[
         plan: plan_backup,
     },
     StepDefinition {
+        name: "adopt-packages",
+        description: "keepalived and the tools for XFS are installed",
+        plan: |view| plan_packages(view).into(),
+    },
+    StepDefinition {
+        name: "adopt-bar",
+        description: "Pacemaker, Heartbeat or UCARP cannot start again",
+        plan: manager::plan_bar,
+    },
+    StepDefinition {
+        name: "adopt-restart-manager",
+        description: "Pacemaker, Heartbeat or UCARP runs again",
+        plan: manager::plan_restart,
+    },
+    StepDefinition {
+        name: "adopt-hand-back",
+        description: "Pacemaker, Heartbeat or UCARP is in control again",
+        plan: manager::plan_hand_back,
+    },
+    StepDefinition {
         name: "adopt-release",
-        description: "The old keepalived is stopped; the virtual IP stays",
-        plan: plan_end_old_keepalived,
+        description: "The old failover manager is stopped; the virtual IP stays",
+        plan: plan_end_old_manager,
     },
     StepDefinition {
         name: "adopt-volume",
@@ -86,6 +110,7 @@ const ADOPT_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/examine.sh"),
     include_str!("../../../playbooks/files/replace.sh"),
     include_str!("../../../playbooks/files/first-checkpoint.sh"),
+    include_str!("../../../playbooks/files/failover-manager.sh"),
     include_str!("../../../playbooks/files/mfs-adopt.sh")
 );
 const MOVE_METADATA_SCRIPT: &str = concat!(
@@ -93,9 +118,8 @@ const MOVE_METADATA_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/examine.sh"),
     include_str!("../../../playbooks/files/mfs-adopt-move.sh")
 );
-/// The timeout of each call of the adoption script. Ending keepalived, restoring files and
-/// adjusting DRBD take seconds each.
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(180);
+/// The timeout of each call of the adoption script. It may wait minutes for Pacemaker.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Succeeds if the working directory of mfsmaster is `$1`, regardless of what its configuration
 /// file now contains.
@@ -122,6 +146,18 @@ fn write_unsurveyed_file(path: &str, mode: &str, content: &str) -> HostAction {
     adopt_script_action(format!("write {path}"), &["put", path, mode])
         .with_stdin(content)
         .only_if("its content differs", differs)
+}
+
+/// Plans `adopt-packages`: installs what a pair without keepalived, or without XFS, may lack.
+fn plan_packages(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let mut missing = vec!["keepalived", "xfsprogs"];
+    missing.retain(|name| !view.facts.packages.is_installed(name));
+    if missing.is_empty() {
+        return Ok(StepOutcome::Unchanged("they are installed".to_owned()));
+    }
+
+    let title = format!("install {}", missing.join(", "));
+    Ok(StepOutcome::Actions(vec![install_action(view, package_family(view)?, title, &missing)]))
 }
 
 /// Plans `adopt-keep`: backs up the master's configuration files and unit states, and records its
@@ -183,16 +219,18 @@ fn plan_backup(view: &StepView) -> StepOutcome {
     )])
 }
 
-/// Plans `adopt-release`: ends the unmanaged keepalived. Only the active master keeps the virtual
+/// Plans `adopt-release`: ends the old failover manager. Only the active master keeps the virtual
 /// IP.
-fn plan_end_old_keepalived(view: &StepView) -> StepOutcome {
-    if !has_unmanaged_keepalived(view.facts) {
+fn plan_end_old_manager(view: &StepView) -> StepOutcome {
+    if !has_unmanaged_failover(view.facts) {
         return StepOutcome::Unchanged("keepalived is managed by mfsctl, or absent".to_owned());
     }
     let vip = view.cluster.vip.address.to_string();
+    let manager = old_manager(view.facts)
+        .map_or_else(|| "the old keepalived".to_owned(), |(manager, _)| manager.to_string());
     let title = match view.is_active() {
-        true => format!("stop the old keepalived; {vip} stays here"),
-        false => "stop the old keepalived".to_owned(),
+        true => format!("stop {manager}; {vip} stays here"),
+        false => format!("stop {manager}"),
     };
 
     let prefix = installation::effective_vip_prefix(view).to_string();
@@ -307,10 +345,11 @@ fn plan_undo(view: &StepView) -> StepOutcome {
 
     // The active master keeps serving. Passing the virtual IP makes the script verify that.
     arguments.extend(view.is_active().then_some(vip.as_str()));
-    StepOutcome::Actions(vec![adopt_script_action(
-        "restore the saved files and the old keepalived",
-        &arguments,
-    )])
+    let title = match old_manager(view.facts) {
+        Some(_) => "restore the saved files",
+        None => "restore the saved files and the old keepalived",
+    };
+    StepOutcome::Actions(vec![adopt_script_action(title, &arguments)])
 }
 
 /// Plans `adopt-retry`: makes the chunkserver try to reconnect to the master every second.
@@ -527,6 +566,36 @@ mod tests {
                 .iter()
                 .any(|t| t == "stop the old keepalived")
         );
+    }
+
+    #[test]
+    fn another_manager_is_barred_on_both_masters_before_it_ends_on_either() {
+        let mut world = unmanaged_cluster();
+        for node in ["node1", "node2"] {
+            world.set_file(node, ha_layout::KEEPALIVED_CONF, "# Written by mfsctl.\n", 0o644);
+            world.add_process(node, "heartbeat");
+        }
+        let titles = |world: &StepFixture| stage_titles(world, "node2", &["barred", "standby"]);
+        assert_in_order(&titles(&world), &["keep Heartbeat from starting", "stop Heartbeat"]);
+
+        let playbook = crate::playbook::load_embedded_playbook("adopt").unwrap();
+        let standby = playbook.stages.iter().find(|stage| stage.id == "standby").unwrap();
+        assert!(standby.after.contains(&"barred".to_owned()));
+
+        world.set_file("node2", ha_layout::ADOPTION_MANAGER_FILE, "heartbeat ended\n", 0o644);
+        assert!(!titles(&world).iter().any(|title| title.contains("Heartbeat")));
+    }
+
+    #[test]
+    fn only_an_adoption_takes_a_pair_from_another_manager() {
+        let mut world = unmanaged_cluster();
+        world.set_file("node2", ha_layout::KEEPALIVED_CONF, "# Written by mfsctl.\n", 0o644);
+        world.add_process("node2", "pacemakerd");
+        world.options.adopting = false;
+
+        let outcome = render_outcome(&world.plan("node2", step_planner("keepalived-config")));
+
+        assert!(outcome.contains("Pacemaker runs on node2"), "{outcome}");
     }
 
     /// With a wider prefix, the address would add a route that bypasses the router to all other

@@ -320,7 +320,11 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
         _ => "moosefs-chunkserver",
     };
     install_packages(w, node, packages);
+    install_runbook_files(w, node);
+}
 
+/// Copies the runbook's files for this node to it.
+pub fn install_runbook_files(w: &LabWorld, node: &str) {
     for (name, text) in RUNBOOK_FILES {
         if let Some(path) = runbook_file_path(node, name) {
             let put = format!(

@@ -42,7 +42,9 @@ pub fn are_keepalived_configs_incompatible(first: &str, second: &str) -> bool {
 /// Plans the step `keepalived-config`, which writes keepalived's configuration and has keepalived
 /// check it, if that version can.
 pub fn plan_keepalived_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    foreign_keepalived_refusal(view).map_or(Ok(()), Err)?;
+    foreign_keepalived_refusal(view)
+        .or_else(|| foreign_manager_refusal(view))
+        .map_or(Ok(()), Err)?;
     let Some(write) = file::ensure_file(view, render_keepalived_config(view)?)? else {
         return Ok(StepOutcome::Unchanged("up to date".to_owned()));
     };
@@ -110,6 +112,22 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
             "keepalived on {name} has {vip} in a configuration that is not mfsctl's: clients would \
              lose the master"
         ),
+        fix: "adopt that cluster with `mfsctl adopt`, which keeps it serving (`mfsctl docs built \
+              by hand`)"
+            .to_owned(),
+    })
+}
+
+/// Returns a refusal if Pacemaker, Heartbeat or UCARP still controls the pair.
+fn foreign_manager_refusal(view: &StepView) -> Option<StepRefusal> {
+    let (manager, state) = adoption::old_manager(view.facts)?;
+    let is_pair_in_use = view.master_facts().any(|facts| {
+        facts.moosefs.is_running("mfsmaster") && facts.network.has_address(view.cluster.vip.address)
+    });
+    let is_in_control = is_pair_in_use && state != adoption::ManagerState::Retired;
+
+    (is_in_control && !view.options.adopting).then(|| StepRefusal {
+        found: format!("{manager} runs on {}, and would also perform failovers", view.node.name),
         fix: "adopt that cluster with `mfsctl adopt`, which keeps it serving (`mfsctl docs built \
               by hand`)"
             .to_owned(),

@@ -1,0 +1,240 @@
+//! Adopts a hand-built pair that Pacemaker, Heartbeat or UCARP manages, while a client writes. The
+//! group's variant names the manager. See [`SETUP`] and [`SCENARIOS`].
+
+use std::time::Duration;
+
+use super::adopt::{assert_all_writes_present, install_runbook_files};
+use super::unmanaged::{
+    adopted_inventory_path, install_packages, on_nodes_in_parallel, run_as_operator,
+    run_runbook_part, spawn_as_operator, start_writer,
+};
+use crate::LabScenario;
+use crate::harness::{LabWorld, wait_for_exit};
+
+const MASTERS: [&str; 2] = ["node1", "node2"];
+const ADDRESSES: [&str; 4] = ["172.16.0.41", "172.16.0.42", "172.16.0.43", "172.16.0.11"];
+/// The files that the masters get in `/root`.
+const FILES: [(&str, &str); 3] = [
+    ("build.sh", include_str!("adopt_managers/build.sh")),
+    ("cib.xml", include_str!("adopt_managers/cib.xml")),
+    ("ucarp.py", include_str!("adopt_managers/ucarp.py")),
+];
+const MASTER_PACKAGES: &str = "moosefs-master moosefs-metalogger drbd-utils lvm2 fdisk";
+
+const SERVES: &str =
+    "ip -o -4 addr | grep -q ' 172.16.0.47/' && ss -Hltn 'sport = :9421' | grep -q .";
+/// Prints what an undo must leave as it was. Heartbeat's preferred node is not part of it.
+const PRINT_SETUP: &str = "cat /etc/mfs/*.cfg /etc/drbd.d/* /usr/local/sbin/* /etc/keepalived/*.conf 2>/dev/null | sha256sum; \
+    ip -o -4 addr | sed 's/ brd [0-9.]*//'; find /etc/systemd/system -name '*drbd*' ! -type d -o -name 'zz-*' | sort; \
+    cibadmin --query --scope crm_config 2>/dev/null | grep -E 'maintenance|-enabled'; :";
+
+/// How the test deals with one manager.
+struct ManagerCommands {
+    process: &'static str,
+    packages: &'static str,
+    file_system: &'static str,
+    /// Adds another service on node1, and removes it.
+    other_service: [&'static str; 2],
+    /// Runs on node1, and makes the manager move the service to node2.
+    move_service: &'static str,
+    /// Starts the manager as a boot or an operator would.
+    start: &'static str,
+}
+
+fn commands(w: &LabWorld) -> ManagerCommands {
+    match w.variant {
+        "pacemaker" => ManagerCommands {
+            process: "pacemakerd",
+            packages: "pacemaker pacemaker-cli-utils corosync resource-agents psmisc xfsprogs",
+            file_system: "xfs",
+            other_service: [
+                r#"cibadmin --create --scope resources --xml-text '<primitive id="web" class="ocf" provider="pacemaker" type="Dummy"/>'"#,
+                r#"cibadmin --delete --xml-text '<primitive id="web"/>'"#,
+            ],
+            move_service: "crm_resource --resource service --move --node node2",
+            start: "systemctl start pacemaker",
+        },
+        "heartbeat" => ManagerCommands {
+            process: "heartbeat",
+            packages: "heartbeat xfsprogs",
+            file_system: "xfs",
+            other_service: [
+                "echo 'node1 cron' >>/etc/ha.d/haresources",
+                "sed -i '$d' /etc/ha.d/haresources",
+            ],
+            move_service: "/usr/share/heartbeat/hb_standby all",
+            start: "/etc/init.d/heartbeat start",
+        },
+        _ => ManagerCommands {
+            process: "ucarp",
+            packages: "iputils-arping xfsprogs",
+            file_system: "xfs",
+            other_service: [
+                "mkdir -p /etc/network && echo 'ucarp-vip 172.16.0.50' >/etc/network/interfaces",
+                "rm /etc/network/interfaces",
+            ],
+            move_service: "kill $(pgrep -x ucarp); while pgrep -x ucarp; do sleep 0.2; done; sleep 8; \
+                           /etc/rc.local >/dev/null 2>&1",
+            start: "[ -e /run/rc-local-finished ] && /etc/rc.local",
+        },
+    }
+}
+
+/// Builds the pair, and ends with an adoption that was undone and with node2 as the active master.
+pub const SETUP: &[LabScenario] = &[
+    ("machines_have_their_packages_and_the_volume", |w| {
+        w.boot_lab();
+        on_nodes_in_parallel(&["node1", "node2", "node3", "node6"], |node| install(w, node));
+        on_nodes_in_parallel(&MASTERS, |node| run_runbook_part(w, node, "volume", 120));
+        w.wait_until("node1", "drbd | grep -q cs:Connected", 60);
+        build(w, "node1", &format!("first_metadata {}", commands(w).file_system));
+    }),
+    ("manager_starts_the_service", |w| {
+        start_manager(w);
+        on_nodes_in_parallel(&MASTERS, |node| run_runbook_part(w, node, "metalogger", 120));
+        run_runbook_part(w, "node3", "chunkserver", 120);
+        w.wait_until("node1", "grep -q ':24CC .* 01 ' /proc/net/tcp", 90);
+        run_runbook_part(w, "node6", "client", 180);
+        start_writer(w, "node6", "/data/upload");
+    }),
+    ("manager_with_another_service_is_refused", |w| {
+        let output = adopted_inventory_path(w);
+        let _ = std::fs::remove_file(&output);
+        let discovery = [&["adopt"], &ADDRESSES[..], &["--output", &output]].concat();
+        let run = run_as_operator(w, &discovery, 180).assert_exit(0);
+        println!("{}{}", run.stdout, run.stderr);
+        assert!(!run.stdout.contains("carp-password"), "a secret is printed");
+        run.assert_output(&["can never start again", "shows the adoption plan"]);
+
+        let [add, remove] = commands(w).other_service;
+        w.sh("node1", add);
+        let run = run_as_operator(w, &["adopt", "--yes"], 180);
+        w.sh("node1", remove);
+        run.assert_exit(3).assert_output(&["also manages"]);
+        on_masters(w, "[ ! -e /var/lib/mfsctl/adopted ] && ! command -v keepalived");
+    }),
+    ("interrupted_adoption_is_undone_without_a_restart", |w| {
+        // As after a failover, the active master is not the one that Heartbeat prefers.
+        on_masters(w, "sed -i 's/^node1/node2/' /etc/ha.d/haresources 2>/dev/null; :");
+        let state = || {
+            (MASTERS.map(|node| w.sh(node, PRINT_SETUP)), w.sh("node1", "pgrep -o -x mfsmaster"))
+        };
+        let before = state();
+
+        let mut child = spawn_as_operator(w, &["adopt", "--yes"]);
+        w.wait_until("node1", "systemctl -q is-active mfs-ha-agent", 300);
+        child.kill().unwrap();
+        wait_for_exit(child, Duration::from_secs(10), &["adopt"]);
+        on_masters(w, &format!("! pgrep -x {}", commands(w).process));
+
+        w.wait_until_unlocked(MASTERS);
+        run_as_operator(w, &["adopt", "--undo", "--yes"], 600).assert_exit(0);
+        assert_eq!(state(), before);
+        on_masters(w, "[ ! -e /var/lib/mfsctl/adopted ] && [ ! -e /root/fenced ]");
+    }),
+    ("manager_is_in_control_again", |w| {
+        w.sh("node1", commands(w).move_service);
+        w.wait_until("node2", SERVES, 120);
+        wait_for_next_write(w);
+        w.wait_until("node2", "[ $(grep -c ':24CB .* 01 ' /proc/net/tcp) -ge 2 ]", 90);
+    }),
+];
+
+pub const SCENARIOS: &[LabScenario] = &[
+    ("pair_is_adopted_while_the_client_writes", |w| {
+        w.sh("node6", "rm -f /root/longest");
+        let run = run_as_operator(w, &["adopt", "--yes"], 900);
+        println!("{}{}", run.stdout, run.stderr);
+        run.assert_exit(0);
+
+        wait_for_next_write(w);
+        on_masters(w, "[ ! -e /root/fenced ]");
+        w.assert_files_are_declared();
+    }),
+    ("cluster_survives_a_power_cut_of_the_active_master", |w| {
+        let [active, standby] = active_and_standby(w);
+        w.sh("node6", "rm -f /root/longest");
+        w.lab().cut_power(active).unwrap();
+        w.wait_until(standby, SERVES, 120);
+        wait_for_next_write(w);
+
+        w.lab().boot(active).unwrap();
+        w.wait_until(active, "drbd | grep -q 'ro:Secondary/Primary ds:UpToDate/UpToDate'", 240);
+        w.wait_until(active, "mfs-ha check", 120);
+    }),
+    ("manager_never_starts_again", |w| {
+        let ManagerCommands { start, process, .. } = commands(w);
+        on_masters(
+            w,
+            &format!("{start} && sleep 2 && ! pgrep -x {process} && [ ! -e /root/fenced ]"),
+        );
+    }),
+    ("provision_and_adopt_have_nothing_left_to_do", |w| {
+        run_as_operator(w, &["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
+        run_as_operator(w, &["adopt", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
+
+        w.sh("node6", "touch /root/stop");
+        w.drop_page_cache("node6");
+        assert_all_writes_present(w);
+    }),
+];
+
+fn on_masters(w: &LabWorld, line: &str) {
+    on_nodes_in_parallel(&MASTERS, |node| drop(w.sh(node, line)));
+}
+
+fn active_and_standby(w: &LabWorld) -> [&'static str; 2] {
+    if w.try_sh("node1", SERVES, 30).0 == 0 { MASTERS } else { ["node2", "node1"] }
+}
+
+/// Installs the node's packages and files. The masters get no keepalived.
+fn install(w: &LabWorld, node: &str) {
+    let packages = match node {
+        "node3" => "moosefs-chunkserver".to_owned(),
+        "node6" => "moosefs-client fuse3".to_owned(),
+        _ => format!("{MASTER_PACKAGES} {}", commands(w).packages),
+    };
+    install_packages(w, node, &packages);
+    install_runbook_files(w, node);
+
+    if MASTERS.contains(&node) {
+        w.sh(node, "rm -r /etc/keepalived && systemctl -q disable moosefs-master");
+        for (name, text) in FILES {
+            let (code, output) =
+                w.try_sh_with_input(node, &format!("cat >/root/{name}"), text.as_bytes(), 30);
+            assert_eq!(code, 0, "{node}: {name}: {output}");
+        }
+    }
+}
+
+#[track_caller]
+fn build(w: &LabWorld, node: &str, step: &str) {
+    let (code, output) = w.try_sh(node, &format!("bash /root/build.sh {step}"), 180);
+    assert_eq!(code, 0, "{node}: {step}: {output}");
+}
+
+/// Starts the manager on both masters, and waits until node1 serves.
+fn start_manager(w: &LabWorld) {
+    let step = format!("{} {}", w.variant, commands(w).file_system);
+    if w.variant == "ucarp" {
+        build(w, "node1", &step);
+        w.wait_until("node1", SERVES, 60);
+        return build(w, "node2", &step);
+    }
+
+    on_nodes_in_parallel(&MASTERS, |node| build(w, node, &step));
+    if w.variant == "pacemaker" {
+        w.wait_until("node1", "[ $(cibadmin --query | grep -c 'join=\"member\"') = 2 ]", 120);
+        build(w, "node1", "pacemaker_resources");
+    }
+    w.wait_until("node1", SERVES, 180);
+}
+
+/// Waits until the client has completed a write, prints its longest one, and checks all of them.
+fn wait_for_next_write(w: &LabWorld) {
+    w.sh("node6", "cp /root/written /root/before");
+    w.wait_until("node6", "! cmp -s /root/written /root/before && [ -s /root/longest ]", 120);
+    let hundredths: f64 = w.sh("node6", "cat /root/longest").trim().parse().unwrap();
+    println!("  the longest write took {:.1} s", hundredths / 100.0);
+    assert_all_writes_present(w);
+}
