@@ -311,8 +311,8 @@ mod tests {
                 .contains("no master has the virtual IP")
         );
         assert_eq!(
-            blockers(|m| m[5].mounts.mounted[0].fs = "ext4".into()),
-            "node1: the file system at /data/drbd is ext4; mfsctl needs XFS"
+            blockers(|m| m[5].mounts.mounted[0].fs = "btrfs".into()),
+            "node1: the file system at /data/drbd is btrfs; mfsctl needs XFS"
         );
 
         let disconnected = |m: &mut Vec<UnmanagedMachine>| {

@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn another_file_system_is_refused_before_anything_is_touched() {
-        for (fs, other) in [("ext4", true), ("xfs", false)] {
+        for (fs, other) in [("btrfs", true), ("xfs", false)] {
             let mut world = StepFixture::new();
             world.add_mount("node1", "/dev/drbd0", "/data/drbd", fs);
             assert_eq!(is_refused_with(&world, "needs XFS"), other, "{fs}");
