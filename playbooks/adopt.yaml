@@ -59,6 +59,32 @@ stages:
     on: chunkservers
     steps: [adopt-retry]
     undo: [adopt-retry-undo]
+  # The next five stages replace the switchover if the volume has ext4.
+  - id: held
+    title: No master mounts the volume by itself
+    on: masters
+    steps: [adopt-reformat-hold, configuration-tried]
+  - id: reformat
+    title: The volume is converted to XFS; clients wait
+    on: masters
+    after: [held]
+    steps: [adopt-reformat]
+    undo: [adopt-reformat-undo]
+  - id: replicating
+    title: Replication is up
+    on: masters
+    after: [reformat]
+    steps: [drbd-up]
+  - id: serves-again
+    title: The active master serves from the new file system
+    on: active
+    after: [replicating]
+    steps: [ha-units, master-serving]
+  - id: joins-again
+    title: The standby joins
+    on: standby
+    after: [serves-again]
+    steps: [ha-units]
   - id: compare
     title: Both replicas are identical
     on: standby

@@ -249,6 +249,18 @@ serves() {
 	done
 }
 
+# Starts an mfsmaster that mfs-reformat.sh has stopped, in the way in which it ran. If that fails, the
+# old manager can still try.
+restart_master() {
+	path_is -s "$kept/reformat/started-by" || return 0
+	! pidof mfsmaster >/dev/null || return 0
+	if file_matches "$kept/reformat/started-by" -x unit; then
+		systemctl start moosefs-master
+	else
+		(leave_unit 0 && mfsmaster start) </dev/null >/dev/null 2>&1
+	fi
+}
+
 undo() {
 	resource=$1 mount_point=$2 data=$3 vip=${4:-}
 	path_is -s "$kept/state" || return 0
@@ -296,6 +308,7 @@ undo() {
 	drbdadm adjust "$resource" >/dev/null 2>&1 || fail "drbdadm adjust $resource fails: run it there to see why"
 	if is_mounted "$mount_point"; then
 		rm -rf "$mount_point/.mfs-ha"
+		restart_master
 		read_manager || mute
 	fi
 	while read -r unit active enabled; do

@@ -7,6 +7,7 @@ mod examine;
 mod finish;
 mod migrate;
 mod new_pair;
+mod reformat;
 mod undo;
 mod verify;
 

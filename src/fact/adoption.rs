@@ -119,3 +119,35 @@ pub fn has_unmanaged_failover(facts: &HostFacts) -> bool {
     has_unmanaged_keepalived(facts)
         || old_manager(facts).is_some_and(|(_, state)| state != ManagerState::Retired)
 }
+
+/// The file systems on the metadata volume that an adoption converts to XFS.
+pub const CONVERTED_FILE_SYSTEMS: [&str; 3] = ["ext2", "ext3", "ext4"];
+
+/// How far an adoption has converted the metadata volume to XFS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReformatPhase {
+    /// mfsmaster may have stopped, but the old file system is intact.
+    Begun,
+    /// The volume may be incomplete, and this master's system disk has a verified copy of its files.
+    Saved,
+    /// The new file system is complete.
+    Done,
+}
+
+/// Returns the phase that `mfs-reformat.sh` has recorded on this master, if any.
+pub fn reformat_phase(facts: &HostFacts) -> Option<ReformatPhase> {
+    Some(match facts.files.content(ha_layout::REFORMAT_PHASE_FILE)?.trim() {
+        "begun" => ReformatPhase::Begun,
+        "done" => ReformatPhase::Done,
+        _ => ReformatPhase::Saved,
+    })
+}
+
+/// Returns whether this master has to begin or to finish the conversion of the volume to XFS.
+pub fn needs_reformat(facts: &HostFacts, mount_point: &str) -> bool {
+    if let Some(phase) = reformat_phase(facts) {
+        return phase != ReformatPhase::Done;
+    }
+    let volume = facts.mounts.mounted_at(mount_point);
+    volume.is_some_and(|volume| CONVERTED_FILE_SYSTEMS.contains(&volume.fs.as_str()))
+}

@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 use super::preflight::version_differences;
 use crate::fact::HostFacts;
 use crate::fact::adoption::{
-    AdoptionStage, FailoverManager, adoption_stage, has_unmanaged_failover,
-    has_unmanaged_keepalived, old_manager,
+    AdoptionStage, CONVERTED_FILE_SYSTEMS, FailoverManager, ReformatPhase, adoption_stage,
+    has_unmanaged_failover, has_unmanaged_keepalived, old_manager, reformat_phase,
 };
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::mount::MountFacts;
@@ -25,6 +25,8 @@ use crate::step::{self, ClusterState, StepRefusal, facts_of};
 pub enum RemainingAdoptionWork<'a> {
     /// Both masters must be prepared, and then the service moves from the first node to the second.
     Everything(&'a Node, &'a Node),
+    /// The conversion of the volume to XFS, which replaces the switchover, has reached this phase.
+    Reformat(ReformatPhase),
     /// The service has moved, and the steps after the switchover remain.
     AfterSwitchover,
     /// The adoption is finished, or the cluster has no hand-built failover to replace.
@@ -45,8 +47,16 @@ pub fn remaining_adoption_work<'a>(
     };
     let (from_stage, from_by_hand) = progress_of(from)?;
     let (to_stage, to_by_hand) = progress_of(to)?;
+    if (from_stage, to_stage) == (AdoptionStage::Done, AdoptionStage::Done) {
+        return Ok(RemainingAdoptionWork::Nothing);
+    }
+    if let Some(phase) =
+        [from, to].iter().find_map(|node| reformat_phase(facts_of(state, &node.name)?))
+    {
+        return Ok(RemainingAdoptionWork::Reformat(phase));
+    }
+
     Ok(match (from_stage, to_stage) {
-        (AdoptionStage::Done, AdoptionStage::Done) => RemainingAdoptionWork::Nothing,
         // An unmanaged failover setup does not perform the switchover for mfsctl. Whichever master
         // is active now, both are prepared from their current state.
         _ if from_by_hand || to_by_hand => RemainingAdoptionWork::Everything(from, to),
@@ -308,12 +318,15 @@ pub fn check_units_not_masked(
     })
 }
 
-/// Returns a refusal if a file system other than XFS is mounted at `mount_point`. The HA agent
-/// mounts the volume as XFS.
+/// Returns a refusal if the file system at `mount_point` is not XFS, and is not converted to it. The
+/// HA agent mounts the volume as XFS.
 pub fn check_volume_is_xfs(mounts: &MountFacts, mount_point: &str) -> Option<StepRefusal> {
-    let fs_type =
-        mounts.mounted_at(mount_point).map(|m| m.fs.as_str()).filter(|fs| *fs != "xfs")?;
-    let fix = "stop keepalived on both masters, the standby first, then mfsmaster; copy the \
+    let fs_type = mounts.mounted_at(mount_point)?.fs.as_str();
+    if fs_type == "xfs" || CONVERTED_FILE_SYSTEMS.contains(&fs_type) {
+        return None;
+    }
+
+    let fix = "stop the failover on both masters, the standby first, then mfsmaster; copy the \
                metadata to another disk, unmount the volume, run mkfs.xfs -f on DRBD's device, \
                mount it, copy the metadata back with cp -a, and start everything again";
     Some(StepRefusal {
@@ -367,6 +380,7 @@ mod tests {
 
         match remaining_adoption_work(&world.cluster, &world.state).unwrap() {
             RemainingAdoptionWork::Everything(from, to) => format!("{} to {}", from.name, to.name),
+            RemainingAdoptionWork::Reformat(_) => "reformat".to_owned(),
             RemainingAdoptionWork::AfterSwitchover => "rest".to_owned(),
             RemainingAdoptionWork::Nothing => "nothing".to_owned(),
         }
@@ -419,7 +433,7 @@ mod tests {
 
     #[test]
     fn another_file_system_is_refused_before_anything_is_touched() {
-        for (fs, other) in [("btrfs", true), ("xfs", false)] {
+        for (fs, other) in [("btrfs", true), ("xfs", false), ("ext4", false)] {
             let mut world = StepFixture::new();
             world.add_mount("node1", "/dev/drbd0", "/data/drbd", fs);
             assert_eq!(is_refused_with(&world, "needs XFS"), other, "{fs}");

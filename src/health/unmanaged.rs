@@ -13,7 +13,7 @@ use super::adoption::{
     check_daemons_packaged, check_drbd_in_sync, check_keepalived_only_holds_vip,
     check_same_versions, check_units_not_masked, check_volume_is_xfs,
 };
-use crate::fact::adoption::FailoverManager;
+use crate::fact::adoption::{CONVERTED_FILE_SYSTEMS, FailoverManager};
 use crate::fact::file::FileFact;
 use crate::fact::unmanaged::UnmanagedMachine;
 use crate::fact::unmanaged::draft::InventoryDraft;
@@ -114,6 +114,7 @@ pub fn assess_unmanaged_cluster(
         check_failover_scripts(draft, &masters, remarks);
     }
     check_fencing(&masters, remarks);
+    note_reformat(draft, &masters, remarks);
     check_metalogger_and_exports(draft, machines, remarks);
     check_readable_secrets(machines, remarks);
     for machine in machines.iter().filter(|m| has_role(draft, m, NodeRole::Chunkserver)) {
@@ -446,6 +447,25 @@ fn check_failover_scripts(
             RemarkSeverity::Risk,
             format!("only {one} has a failover script"),
             "failover works only once",
+        );
+    }
+}
+
+/// Adds the notice for a volume that is converted to XFS.
+fn note_reformat(
+    draft: &InventoryDraft,
+    masters: &[&UnmanagedMachine],
+    remarks: &mut AdoptionRemarks,
+) {
+    let volume = masters.iter().find_map(|machine| machine.mounts.mounted_at(&draft.mount_point));
+    if let Some(volume) =
+        volume.filter(|volume| CONVERTED_FILE_SYSTEMS.contains(&volume.fs.as_str()))
+    {
+        remarks.add_for_cluster(
+            RemarkSeverity::Change,
+            format!("the file system at {} is {}", volume.target, volume.fs),
+            "`mfsctl adopt` converts it to XFS, and clients wait while its files are copied twice: \
+             delete what you do not need there",
         );
     }
 }

@@ -95,7 +95,11 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new(
         "adopt-ucarp-pair",
         inventory!("adopt-managers"),
-        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+        &[
+            adopt_managers::SETUP,
+            adopt_managers::REFORMAT_FAULT_SCENARIOS,
+            adopt_managers::SCENARIOS,
+        ],
     )
     .variant("ucarp"),
     ScenarioGroup::new("adopt-variations", inventory!("guides"), &[guides::variations::SCENARIOS]),

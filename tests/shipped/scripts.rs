@@ -54,7 +54,7 @@ fn all_scripts_pass_shellcheck() {
                 &name,
                 &[read("examine.sh"), replace.clone(), read(&name)].concat(),
             ),
-            "mfs-old-master.sh" | "mfs-new-master.sh" | "mfs-remove-ha.sh" => {
+            "mfs-old-master.sh" | "mfs-new-master.sh" | "mfs-remove-ha.sh" | "mfs-reformat.sh" => {
                 let parts =
                     ["examine.sh", "replace.sh", "master-pids.sh", "single-master.sh", &name];
                 assert_script_is_clean(&name, &parts.map(read).concat())

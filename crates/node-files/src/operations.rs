@@ -56,6 +56,9 @@ declare_files! {
         Masters, Text, Operator;
     /// Replaces UCARP's program, and does nothing.
     RETIRED_UCARP = "**/ucarp", Masters, Program, Operator;
+    /// How far the adoption has converted the metadata volume to XFS. The directory `files` beside it
+    /// holds the volume's content from before.
+    REFORMAT_PHASE_FILE = "/var/lib/mfsctl/adopted/reformat/phase", Masters, Text, WithData;
     /// Moves the metadata into its directory during an adoption.
     ADOPTION_MOVE_SCRIPT = "/var/lib/mfsctl/adopted/move", Masters, Program, ByCommand;
     /// Runs that script. Its name sorts after that of mfsctl's own drop-in.
@@ -74,7 +77,7 @@ declare_files! {
     CONVERSION_PHASE_FILE = "/var/lib/mfsctl/conversion/phase", Masters, Text, ByCommand;
     /// The changelog lines on their way from the old master to the new one.
     CONVERSION_CHANGES_FILE = "/var/lib/mfsctl/conversion/changes", Masters, Text, ByCommand;
-    /// The metadata that a conversion stages on the volume.
+    /// The metadata that a conversion or a reformat stages on the volume.
     CONVERSION_STAGING_DIR = "**/.mfsctl-conversion", Masters, Tree, ByCommand;
     /// Locked while a step of a conversion runs.
     CONVERSION_LOCK = "/run/lock/mfsctl-conversion.lock", Masters, Special, Reboot;

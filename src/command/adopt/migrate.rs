@@ -1,6 +1,7 @@
 //! Adopts an unmanaged cluster: both masters are prepared while the cluster serves, the service
 //! moves in one switchover, and the other nodes follow. The entry point is [`adopt_cluster`].
 
+use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -8,27 +9,26 @@ use remote::CommandRequest;
 use serde_json::json;
 
 use super::examine::examine_cluster;
-use super::verify::{AdoptionVerifier, record_baseline};
-use super::{AdoptArgs, adoption_run_options, convert, finish, refusal_error, undo};
+use super::verify::record_baseline;
+use super::{AdoptArgs, adoption_run_options, convert, finish, reformat, refusal_error, undo};
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
-use crate::fact::adoption::{AdoptionStage, adoption_stage};
+use crate::fact::adoption::{AdoptionStage, adoption_stage, needs_reformat};
 use crate::fact::journal::RunResult;
 use crate::health::adoption::{self, RemainingAdoptionWork};
 use crate::health::conversion::remaining_conversion_work;
 use crate::health::preflight::{CheckName, PreflightCheck};
 use crate::health::requirements::BLOCKING_CHECKS;
 use crate::health::unmanaged;
-use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Node, NodeRole};
 use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::report;
 use crate::step::moosefs::master;
-use crate::step::{ClusterState, StepRefusal};
+use crate::step::{ClusterState, StepRefusal, facts_of};
 use crate::survey;
 use crate::workflow::change;
 use crate::workflow::commit_speed::{measure_commit_speed, preview_commit_speed};
@@ -48,6 +48,8 @@ const SWITCHOVER_STAGES: [&str; 5] = ["elect", "elected", "release", "take-over"
 /// Maximum time for the prepared standby to become ready to take over. It includes the wait for
 /// metaloggers that download all metadata.
 const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(300);
+const REFORMAT_FORECAST: &str =
+    "clients wait while mfsmaster restarts, and while the volume's files are copied twice";
 
 /// Adopts the cluster of the inventory, resuming where an earlier run stopped. With `--undo` it
 /// reverts the preparation instead.
@@ -83,9 +85,15 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
             );
             return Ok(());
         }
-        RemainingAdoptionWork::AfterSwitchover => {
-            let steps = "the switchover is already done; remaining work: old scripts, mounts, \
-                         chunkservers one by one, then `mfsctl provision`";
+        RemainingAdoptionWork::AfterSwitchover | RemainingAdoptionWork::Reformat(_) => {
+            let reformats = matches!(remaining, RemainingAdoptionWork::Reformat(_));
+            let steps = if reformats {
+                "the conversion to XFS has begun; remaining work: the rest of it, old scripts, \
+                 mounts, chunkservers one by one, then `mfsctl provision`"
+            } else {
+                "the switchover is already done; remaining work: old scripts, mounts, \
+                 chunkservers one by one, then `mfsctl provision`"
+            };
             report::print_message(steps);
             if args.dry_run {
                 report::record_planned_steps(steps);
@@ -94,10 +102,13 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
             operation
                 .confirm(args.yes, "finish the adoption; the active master does not change")?;
             operation.journal_start()?;
+            if reformats {
+                reformat_and_equalize(&mut operation, &mut results)?;
+            }
         }
         RemainingAdoptionWork::Everything(from, to) => {
             let direction = SwitchoverDirection { cluster: &cluster, from, to };
-            let Some(switchover_outcome) = prepare_and_switch_over(
+            let ControlFlow::Continue(switchover_outcome) = prepare_and_switch_over(
                 &mut operation,
                 args,
                 &accepted,
@@ -108,7 +119,7 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
             else {
                 return Ok(());
             };
-            timings = switchover_outcome.timings;
+            timings = switchover_outcome.and_then(|outcome| outcome.timings);
         }
     }
 
@@ -123,7 +134,7 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
 }
 
 /// Checks the preconditions, asks for confirmation, prepares both masters and performs the
-/// switchover. Returns `None` for a dry run.
+/// switchover. A conversion to XFS replaces the switchover, and has no outcome. A dry run breaks.
 fn prepare_and_switch_over(
     operation: &mut Operation,
     args: &AdoptArgs,
@@ -131,7 +142,7 @@ fn prepare_and_switch_over(
     direction: SwitchoverDirection,
     state: ClusterState,
     results: &mut HostResults,
-) -> Result<Option<SwitchoverOutcome>> {
+) -> Result<ControlFlow<(), Option<SwitchoverOutcome>>> {
     let mut refusals = adoption::find_adoption_blockers(direction.cluster, &state, direction.from);
     refusals.extend(check_master_files(operation, direction)?);
     if !refusals.is_empty() {
@@ -145,6 +156,8 @@ fn prepare_and_switch_over(
         is_untouched.then(|| examine_cluster(operation, args, &state, None)).transpose()?;
 
     let moves_metadata = master::data_path_if_mount_point(direction.cluster, &state).is_some();
+    let reformats = facts_of(&state, &direction.from.name)
+        .is_some_and(|facts| needs_reformat(facts, &direction.cluster.mount_point));
     let mut job = PlaybookJob::new(
         "adopt",
         direction.cluster,
@@ -154,18 +167,22 @@ fn prepare_and_switch_over(
     )?;
     job.plan.notes.extend(preview_commit_speed(operation, &job.state));
 
-    let forecast = describe_expected_pause(&operation.past_switchover_timings(), None);
-    print_adoption_plan(operation, args, direction, &job.plan, &forecast);
+    let forecast = match reformats {
+        true => REFORMAT_FORECAST.to_owned(),
+        false => describe_expected_pause(&operation.past_switchover_timings(), None),
+    };
+    print_adoption_plan(operation, args, direction, &job.plan, &forecast, reformats);
     change::ensure_no_refused_or_unknown_hosts(operation, &[&job.plan])?;
     ensure_no_vip_conflict(operation, &job.state, "adopt", accepted)?;
     if args.dry_run {
-        return Ok(None);
+        return Ok(ControlFlow::Break(()));
     }
 
-    operation.confirm(
-        args.yes,
-        &format!("{} takes over from {}: {forecast}", direction.to.name, direction.from.name),
-    )?;
+    let change = match reformats {
+        true => format!("{} converts the volume to XFS", direction.from.name),
+        false => format!("{} takes over from {}", direction.to.name, direction.from.name),
+    };
+    operation.confirm(args.yes, &format!("{change}: {forecast}"))?;
     operation.journal_start()?;
     if let Some(baseline) = &baseline {
         record_baseline(operation, baseline)?;
@@ -173,8 +190,12 @@ fn prepare_and_switch_over(
     measure_commit_speed(operation);
     let job = install_packages(operation, job, results)?;
     prepare_masters(operation, job, direction, results)?;
-    equalize_replicas(operation, direction, results)?;
+    if reformats {
+        reformat_and_equalize(operation, results)?;
+        return Ok(ControlFlow::Continue(None));
+    }
 
+    equalize_replicas(operation, direction, results)?;
     let switchover_outcome = switch_over_when_ready(operation, direction, moves_metadata, results)?;
     run::merge_results(results, switchover_outcome.results.clone());
     if let Err(error) = switchover_outcome.to_result(direction) {
@@ -189,7 +210,16 @@ fn prepare_and_switch_over(
             _ => error.hint("then `mfsctl adopt` finishes the adoption"),
         });
     }
-    Ok(Some(switchover_outcome))
+    Ok(ControlFlow::Continue(Some(switchover_outcome)))
+}
+
+/// Converts the volume to XFS, and then makes both replicas identical.
+fn reformat_and_equalize(operation: &mut Operation, results: &mut HostResults) -> Result<()> {
+    reformat::reformat_volume(operation, results)?;
+
+    let cluster = operation.cluster;
+    let state = operation.observe_hosts(&cluster.names_with_role(NodeRole::Master));
+    equalize_replicas(operation, SwitchoverDirection::from_active(cluster, &state), results)
 }
 
 /// Inspects the files of both masters again, and returns the obstacles to adoption that they
@@ -228,13 +258,16 @@ fn print_adoption_plan(
     direction: SwitchoverDirection,
     plan: &ClusterPlan,
     forecast: &str,
+    reformats: bool,
 ) {
+    let from = &direction.from.name;
+    let to = &direction.to.name;
     if operation.context.is_json() {
         if args.dry_run {
             let plan = report::plan::plan_json(plan, args.diff, &operation.masker);
             let document = json!({
-                "from": direction.from.name,
-                "to": direction.to.name,
+                "from": from,
+                "to": if reformats { from } else { to },
                 "forecast": forecast,
                 "plan": plan,
             });
@@ -243,18 +276,21 @@ fn print_adoption_plan(
         return;
     }
 
+    let compare =
+        "Compare both replicas of the volume, and copy the active master's if they differ";
+    let downtime = format!("THE ONLY DOWNTIME; {forecast}");
+    let (middle_phases, standby) = match reformats {
+        true => (format!("2. Convert the volume to XFS on {from}: {downtime}\n3. {compare}"), to),
+        false => (format!("2. {compare}\n3. Switch over from {from} to {to}: {downtime}"), from),
+    };
     let text = format!(
         "1. Prepare both masters; clients notice nothing, and everything can be undone. Automatic \
          failover is unavailable for about a minute:\n\n\
          {}\n\
-         2. Compare both replicas of the volume, and copy the active master's if they differ\n\
-         3. Switch over from {} to {}: THE ONLY DOWNTIME; {forecast}\n\
-         4. Configure the rest, as `mfsctl provision` does: {} as standby, chunkservers one by \
-         one, mounts without unmounting",
+         {middle_phases}\n\
+         4. Configure the rest, as `mfsctl provision` does: {standby} as standby, chunkservers one \
+         by one, mounts without unmounting",
         operation.render_plan(plan, args.diff),
-        direction.from.name,
-        direction.to.name,
-        direction.from.name,
     );
     if args.dry_run { report::print_data(&text) } else { report::print_message(&text) }
 }
@@ -267,8 +303,13 @@ fn install_packages<'a>(
     results: &mut HostResults,
 ) -> Result<PlaybookJob<'a>> {
     let scope = PlanScope::for_stages(&["packages"]);
-    let installation =
-        PlaybookJob::new("adopt", job.cluster, scope, adoption_run_options(), job.state.clone())?;
+    let installation = PlaybookJob::new(
+        "adopt",
+        operation.cluster,
+        scope,
+        adoption_run_options(),
+        job.state.clone(),
+    )?;
     if installation.plan.is_empty() {
         return Ok(job);
     }
@@ -285,7 +326,8 @@ fn install_packages<'a>(
         return Err(unfinished_error(operation, reason.trim_end()));
     }
 
-    job.replan(operation.observe_hosts(&job.cluster.names_with_role(NodeRole::Master)))?;
+    let masters = operation.cluster.names_with_role(NodeRole::Master);
+    job.replan(operation.observe_hosts(&masters))?;
     Ok(job)
 }
 
@@ -297,56 +339,16 @@ fn prepare_masters(
     direction: SwitchoverDirection,
     results: &mut HostResults,
 ) -> Result<()> {
-    let initial_plan = job.plan.clone();
+    let undo_plan = undo::plan_undo(operation.cluster, &job.state)?;
     let stage_results = operation.converge(job)?;
-    let mut failures = run::format_stop_reasons(&stage_results);
+    let failures = run::format_stop_reasons(&stage_results);
     run::merge_results(results, stage_results);
     if failures.is_empty() && !operation.interrupt.is_requested() {
         return Ok(());
     }
 
-    operation.monitor.print_note("not finished; undoing it");
-    let undo_results =
-        undo::undo_preparation(operation, &initial_plan, direction.from, direction.to);
-    let undo_failures = run::format_stop_reasons(&undo_results);
-    failures.extend(bring_back_metaloggers(operation));
-    run::merge_results(results, undo_results);
-    operation.journal_end_as(
-        if undo_failures.is_empty() { RunResult::RolledBack } else { RunResult::Incomplete },
-        results,
-    );
-
-    let reason = if failures.is_empty() {
-        "stopped by the operator".to_owned()
-    } else {
-        operation.masker.mask(&failures.join("\n"))
-    };
-    if !undo_failures.is_empty() {
-        let message = format!(
-            "{reason}\nnot everything could be undone:\n{}",
-            operation.masker.mask(&undo_failures.join("\n"))
-        );
-        return Err(Error::new(ErrorKind::Incomplete, message)
-            .hint("`mfsctl adopt --undo` retries the rollback"));
-    }
-
-    Err(Error::new(
-        ErrorKind::RolledBack,
-        format!("{reason}\nthe old failover setup is restored, and clients noticed nothing"),
-    )
-    .hint("fix what is shown above, then run the same command again"))
-}
-
-/// Gives the metaloggers that have failed in the preparation their original files. Returns one line
-/// for each.
-fn bring_back_metaloggers(operation: &mut Operation) -> Vec<String> {
-    match AdoptionVerifier::load(operation, &[]) {
-        Ok(mut verifier) => {
-            verifier.bring_back(operation, &[MooseFsDaemon::Metalogger]);
-            verifier.into_problems()
-        }
-        Err(error) => vec![error.to_string()],
-    }
+    let outcome = "the old failover setup is restored, and clients noticed nothing";
+    Err(undo::roll_back(operation, &undo_plan, direction, failures, outcome, results))
 }
 
 /// Makes the standby's replica identical to the active master's, before the service moves there.
@@ -385,7 +387,8 @@ fn stop_before_switchover(
     } else {
         ErrorKind::Incomplete
     };
-    let reason = [vec![reason.to_owned()], bring_back_metaloggers(operation)].concat().join("\n");
+    let reason =
+        [vec![reason.to_owned()], undo::bring_back_metaloggers(operation)].concat().join("\n");
     operation.journal_end_as(kind.into(), results);
 
     let message = format!(
@@ -489,7 +492,7 @@ fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String
         )])
     } else {
         let reason = format!(
-            "the switchover is done, but the adoption is not finished\n{}",
+            "the HA agent is in control, but the adoption is not finished\n{}",
             failures.join("\n")
         );
         Err(unfinished_error(operation, reason.trim_end()))

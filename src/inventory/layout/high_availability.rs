@@ -3,7 +3,9 @@
 
 use node_files::ha;
 pub use node_files::high_availability::*;
-pub use node_files::operations::{ADOPTED_DIR, ADOPTION_MANAGER_FILE, ADOPTION_STATE_FILE};
+pub use node_files::operations::{
+    ADOPTED_DIR, ADOPTION_MANAGER_FILE, ADOPTION_STATE_FILE, REFORMAT_PHASE_FILE,
+};
 
 use super::super::model::{Cluster, Node, NodeRole};
 pub use super::moosefs::MASTER_UNIT;
@@ -108,6 +110,7 @@ pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
                 ADOPTED_DIR,
                 ADOPTION_STATE_FILE,
                 ADOPTION_MANAGER_FILE,
+                REFORMAT_PHASE_FILE,
                 HA_UNIT_FILE,
                 HA_AGENT_UNIT_FILE,
                 WARM_UNIT_FILE,

@@ -3,6 +3,7 @@
 //! point is [`STEPS`].
 
 mod manager;
+mod reformat;
 
 use std::time::Duration;
 
@@ -68,6 +69,21 @@ pub const STEPS: &[StepDefinition] = &[
         name: "adopt-config",
         description: "mfsmaster.cfg and mfstopology.cfg, for the next start",
         plan: |v| plan_master_config(v).into(),
+    },
+    StepDefinition {
+        name: "adopt-reformat-hold",
+        description: "No master mounts the volume while it is converted",
+        plan: reformat::plan_hold,
+    },
+    StepDefinition {
+        name: "adopt-reformat",
+        description: "The volume has XFS instead of ext4, with the same files",
+        plan: reformat::plan_reformat,
+    },
+    StepDefinition {
+        name: "adopt-reformat-undo",
+        description: "The volume keeps its old file system",
+        plan: reformat::plan_abandon,
     },
     StepDefinition {
         name: "adopt-replicas",
@@ -209,6 +225,8 @@ fn plan_backup(view: &StepView) -> StepOutcome {
     if role.0 == AdoptionStage::BegunStandby {
         return StepOutcome::Actions(vec![keep]);
     }
+
+    let keep = reformat::require_possible_reformat(view, keep);
 
     // The next start must find the metadata that are in use, not an old copy.
     let data = master::data_path_if_mount_point(view.cluster, view.state)

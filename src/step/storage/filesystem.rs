@@ -11,6 +11,7 @@ pub use self::chunk_identity::chunk_fstab_entries;
 pub(in crate::step) use self::chunk_identity::{
     chunk_disk_label, chunk_volume_path, is_formatted_by_mfsctl, unmounted_chunk_volumes,
 };
+pub(in crate::step) use self::metadata::metadata_mkfs_command;
 use self::metadata::plan_metadata_filesystem;
 use self::mount_point::plan_mount_point;
 use crate::step::StepDefinition;

@@ -56,8 +56,8 @@ fn commands(w: &LabWorld) -> ManagerCommands {
         },
         "heartbeat" => ManagerCommands {
             process: "heartbeat",
-            packages: "heartbeat xfsprogs",
-            file_system: "xfs",
+            packages: "heartbeat",
+            file_system: "ext4",
             other_service: [
                 "echo 'node1 cron' >>/etc/ha.d/haresources",
                 "sed -i '$d' /etc/ha.d/haresources",
@@ -67,8 +67,8 @@ fn commands(w: &LabWorld) -> ManagerCommands {
         },
         _ => ManagerCommands {
             process: "ucarp",
-            packages: "iputils-arping xfsprogs",
-            file_system: "xfs",
+            packages: "iputils-arping",
+            file_system: "ext4",
             other_service: [
                 "mkdir -p /etc/network && echo 'ucarp-vip 172.16.0.50' >/etc/network/interfaces",
                 "rm /etc/network/interfaces",
@@ -122,7 +122,12 @@ pub const SETUP: &[LabScenario] = &[
         let before = state();
 
         let mut child = spawn_as_operator(w, &["adopt", "--yes"]);
-        w.wait_until("node1", "systemctl -q is-active mfs-ha-agent", 300);
+        // On ext4, the HA agent starts only after the point of no return.
+        let is_prepared = match commands(w).file_system {
+            "xfs" => "systemctl -q is-active mfs-ha-agent",
+            _ => "[ -e /etc/mfs-ha.conf ]",
+        };
+        w.wait_until("node1", is_prepared, 300);
         child.kill().unwrap();
         wait_for_exit(child, Duration::from_secs(10), &["adopt"]);
         on_masters(w, &format!("! pgrep -x {}", commands(w).process));
@@ -140,6 +145,38 @@ pub const SETUP: &[LabScenario] = &[
     }),
 ];
 
+/// Makes the conversion of node2's ext4 fail before its point of no return, and cuts the power after
+/// that point. A program in `/usr/sbin` replaces the `diff` that verifies each copy.
+pub const REFORMAT_FAULT_SCENARIOS: &[LabScenario] = &[
+    ("copy_that_differs_leaves_the_old_setup_serving", |w| {
+        replace_diff(w, "exit 1");
+        run_as_operator(w, &["adopt", "--yes"], 600)
+            .assert_exit(6)
+            .assert_output(&["differs from /data/drbd"]);
+
+        w.sh("node2", &format!("{SERVES} && grep -q '/data/drbd ext4 rw' /proc/mounts"));
+        on_masters(w, "pgrep -x ucarp && [ ! -e /var/lib/mfsctl/adopted ]");
+        wait_for_next_write(w);
+    }),
+    ("power_fails_while_the_new_file_system_is_incomplete", |w| {
+        replace_diff(
+            w,
+            r#"case $* in *conversion) touch /run/filling; sleep 600 ;; esac; exec /usr/bin/diff "$@""#,
+        );
+        let child = spawn_as_operator(w, &["adopt", "--yes"]);
+        w.wait_until("node2", "[ -e /run/filling ] && rm /usr/sbin/diff && sync", 300);
+        w.sh("node1", "blockdev --flushbufs /dev/vgdrbr/mfs && blkid -p /dev/vgdrbr/mfs --no-part-details -u filesystem -n ext4");
+
+        w.lab().cut_power("node2").unwrap();
+        w.lab().boot("node2").unwrap();
+        wait_for_exit(child, Duration::from_secs(120), &["adopt"]);
+        w.wait_until_unlocked(MASTERS);
+
+        on_masters(w, "! pgrep -x 'mfsmaster|ucarp|keepalived' && ! mountpoint -q /data/drbd");
+        run_as_operator(w, &["adopt", "--undo", "--yes"], 120).assert_exit(3);
+    }),
+];
+
 pub const SCENARIOS: &[LabScenario] = &[
     ("pair_is_adopted_while_the_client_writes", |w| {
         w.sh("node6", "rm -f /root/longest");
@@ -148,6 +185,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         run.assert_exit(0);
 
         wait_for_next_write(w);
+        w.sh(active_and_standby(w)[0], "grep -q '/data/drbd xfs' /proc/mounts");
         on_masters(w, "[ ! -e /root/fenced ]");
         w.assert_files_are_declared();
     }),
@@ -183,6 +221,13 @@ fn on_masters(w: &LabWorld, line: &str) {
     on_nodes_in_parallel(&MASTERS, |node| drop(w.sh(node, line)));
 }
 
+fn replace_diff(w: &LabWorld, script: &str) {
+    let install = "cat >/usr/sbin/diff && chmod 755 /usr/sbin/diff";
+    let (code, output) =
+        w.try_sh_with_input("node2", install, format!("#!/bin/sh\n{script}\n").as_bytes(), 30);
+    assert_eq!(code, 0, "{output}");
+}
+
 fn active_and_standby(w: &LabWorld) -> [&'static str; 2] {
     if w.try_sh("node1", SERVES, 30).0 == 0 { MASTERS } else { ["node2", "node1"] }
 }
@@ -196,6 +241,10 @@ fn install(w: &LabWorld, node: &str) {
     };
     install_packages(w, node, &packages);
     install_runbook_files(w, node);
+    if node == "node6" {
+        // With the default, a write fails if a master has to boot in the middle of the conversion.
+        w.sh(node, "sed -i 's/mfsmaster=/mfsioretries=100,&/' /etc/fstab");
+    }
 
     if MASTERS.contains(&node) {
         w.sh(node, "rm -r /etc/keepalived && systemctl -q disable moosefs-master");

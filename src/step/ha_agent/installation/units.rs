@@ -53,6 +53,13 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let cluster = view.cluster;
     daemon::refusal_if_masked(view, ha_layout::KEEPALIVED_UNIT).map_or(Ok(()), Err)?;
 
+    let needs_reformat = |facts| adoption::needs_reformat(facts, &cluster.mount_point);
+    if view.options.adopting && view.master_facts().any(needs_reformat) {
+        return Ok(StepOutcome::Unchanged(
+            "the HA agent starts when the volume has XFS".to_owned(),
+        ));
+    }
+
     // During an adoption, an earlier step stops the existing keepalived, however it was started.
     let stopped_by_adoption =
         view.options.adopting && adoption::has_unmanaged_keepalived(view.facts);

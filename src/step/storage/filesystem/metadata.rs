@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::INTERRUPTED_MKFS_CHECK;
+use crate::fact::adoption::{ReformatPhase, reformat_phase};
 use crate::fact::block::DeviceScan;
 use crate::fact::ha_agent;
 use crate::step::storage::disk;
@@ -37,6 +38,12 @@ exec mkfs.xfs "$@""#;
 pub(super) fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
     let device = &view.cluster.drbd.device;
     let path = &view.cluster.mount_point;
+    if view.master_facts().filter_map(reformat_phase).any(|phase| phase != ReformatPhase::Done) {
+        return StepOutcome::refused(
+            "an adoption has not finished converting the metadata volume to XFS",
+            "run `mfsctl adopt`",
+        );
+    }
     if view.facts.mounts.mounted_at(path).is_some_and(|m| m.source == *device) {
         return StepOutcome::Unchanged(format!("{device} is mounted at {path}"));
     }
@@ -51,21 +58,10 @@ pub(super) fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
     }
 
     let mut actions = Vec::new();
-    // Blocks are not discarded (-K): DRBD discards in pieces of 4 MiB, each sent to the peer and
-    // recorded on disk, and the initial sync writes every block of the peer anyway. mkfs.xfs itself
-    // clears what must be empty. No kernel mounts XFS on a disk whose sectors are larger than the
-    // file system's, so the largest sector size makes it mountable on every master's disk.
-    let program: &[&str] = if masters_run_different_systems(view) {
-        &["sh", "-c", COMPATIBLE_MKFS_SCRIPT, "mfsctl-mkfs"]
-    } else {
-        &["mkfs.xfs"]
-    };
     let make = |title: String, force: &[&str], check: FormatCheck| {
-        let options = ["-q", "-K", "-s", "size=4096", "-L", METADATA_LABEL];
-        let argv = program.iter().copied().chain(options).chain(force.iter().copied());
         HostAction::run(
             title,
-            disk::checked_format_command(device, check, argv.chain([device.as_str()])),
+            disk::checked_format_command(device, check, metadata_mkfs_command(view, force)),
         )
         .with_impact(ActionImpact::Formats)
         .with_timeout(DRBD_MKFS_TIMEOUT)
@@ -107,6 +103,22 @@ pub(super) fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
     actions
         .push(mount.require(format!("{device} has an XFS file system, and {path} is free"), guard));
     StepOutcome::Actions(actions)
+}
+
+/// Returns the command that creates XFS on the DRBD device, with further options in `force`.
+pub fn metadata_mkfs_command<'a>(view: &StepView<'a>, force: &[&'a str]) -> Vec<&'a str> {
+    let program: &[&str] = if masters_run_different_systems(view) {
+        &["sh", "-c", COMPATIBLE_MKFS_SCRIPT, "mfsctl-mkfs"]
+    } else {
+        &["mkfs.xfs"]
+    };
+
+    // Blocks are not discarded (-K): DRBD discards in pieces of 4 MiB, each sent to the peer and
+    // recorded on disk, and the initial sync writes every block of the peer anyway. mkfs.xfs itself
+    // clears what must be empty. No kernel mounts XFS on a disk whose sectors are larger than the
+    // file system's, so the largest sector size makes it mountable on every master's disk.
+    let options = ["-q", "-K", "-s", "size=4096", "-L", METADATA_LABEL];
+    [program, &options, force, &[view.cluster.drbd.device.as_str()]].concat()
 }
 
 /// Returns a refusal if the DRBD device holds anything other than XFS.

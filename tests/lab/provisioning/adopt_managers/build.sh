@@ -106,7 +106,7 @@ set -e
   -u /usr/local/sbin/vip-up -d /usr/local/sbin/vip-down
 touch /run/rc-local-finished
 END
-	systemctl daemon-reload
+	systemctl -q add-wants multi-user.target rc-local.service
 	systemctl start rc-local
 }
 
