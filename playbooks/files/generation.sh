@@ -1,1 +1,1 @@
-# Generation of these scripts: 86
+# Generation of these scripts: 87
