@@ -53,6 +53,10 @@ stages:
     title: Chunkservers get their configuration, but do not read it yet
     on: chunkservers
     steps: [chunk-disks, chunkserver-config]
+  - id: packaged
+    title: A chunkserver that was built from source restarts with the packaged program
+    on: chunkservers
+    steps: [chunkserver-running, chunkserver-rejoined]
   - id: reconnect
     title: Chunkservers read their configuration while no master serves
     on: chunkservers

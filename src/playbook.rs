@@ -121,6 +121,7 @@ pub const EMBEDDED_PLAYBOOKS: &[(&str, &str)] = &[
     ("provision", include_str!("../playbooks/provision.yaml")),
     ("adopt", include_str!("../playbooks/adopt.yaml")),
     ("convert", include_str!("../playbooks/convert.yaml")),
+    ("source-builds", include_str!("../playbooks/source-builds.yaml")),
     ("rebuild-volume", include_str!("../playbooks/rebuild-volume.yaml")),
     ("remove-ha", include_str!("../playbooks/remove-ha.yaml")),
     ("failover", include_str!("../playbooks/failover.yaml")),

@@ -67,6 +67,29 @@ pub struct StepView<'a> {
     pub options: &'a RunOptions,
 }
 
+impl<'a> StepView<'a> {
+    /// Returns the view of a node for a question that is asked before any plan exists.
+    pub fn outside_plan(
+        cluster: &'a Cluster,
+        node: &'a Node,
+        facts: &'a HostFacts,
+        state: &'a ClusterState,
+        options: &'a RunOptions,
+    ) -> Self {
+        let pending_markers = &facts.pending;
+        Self {
+            cluster,
+            node,
+            facts,
+            state,
+            pending_markers,
+            planned_fstab: None,
+            refused_nodes: &[],
+            options,
+        }
+    }
+}
+
 /// What the operator requested for this run beyond the inventory, and what they explicitly
 /// permitted.
 #[derive(Debug, Clone, Default)]
@@ -104,6 +127,8 @@ pub struct RunOptions {
     pub rebuild: Option<lifecycle::rebuild::VolumeRebuild>,
     /// Set if this run converts a single master into a master pair.
     pub conversion: Option<lifecycle::conversion::ConversionOptions>,
+    /// The nodes whose programs move from a source build to the packages.
+    pub package_moves: lifecycle::source_build::PackageMoves,
     /// The directory for the metadata, if this run turns the pair into a single master.
     pub single_master_directory: Option<String>,
     /// Whether a MooseFS release may start even though the previous release cannot read the
@@ -229,6 +254,7 @@ pub const ALL_STEPS: &[&[StepDefinition]] = &[
     lifecycle::upgrade::STEPS,
     lifecycle::adopt::STEPS,
     lifecycle::conversion::STEPS,
+    lifecycle::source_build::STEPS,
     lifecycle::rebuild::STEPS,
     lifecycle::doctor::STEPS,
 ];

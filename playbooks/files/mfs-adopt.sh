@@ -13,6 +13,7 @@
 #   undo RESOURCE MOUNT_POINT DATA_PATH [VIP]
 #                                restores the backup, but leaves moved metadata in DATA_PATH;
 #                                with VIP, it then waits until this master serves there
+#   use_package_user             after `undo`: makes mfsmaster start as the user mfs
 #   restart_manager RESOURCE ACTIVE_NODE
 #                                after `undo` on both masters: starts the barred manager again
 #   hand_back [VIP]              after that on both masters: completes the undo
@@ -331,6 +332,12 @@ undo() {
 	discard_backup
 }
 
+use_package_user() {
+	setting='^([[:space:]]*WORKING_(USER|GROUP)[[:space:]]*=[[:space:]]*)[^[:space:]#]+'
+	{ file_matches "$master_cfg" -E "$setting" && grep -oE "$setting" "$master_cfg" | grep -qvE '[=[:space:]]mfs$'; } || return 0
+	edit "$master_cfg" -E "s/$setting/\\1mfs/" || fail "$master_cfg cannot be changed: set WORKING_USER = mfs there"
+}
+
 # Deletes the HA agent's state, and the backup of the restored files.
 discard_backup() {
 	rm -rf /run/mfs-ha /var/lib/mfsctl/pending
@@ -413,6 +420,6 @@ finish() { note 'done'; }
 word=${1:-}
 [ $# -eq 0 ] || shift
 case $word in
-keep | bar | release | empty | single | put | undo | restart_manager | hand_back | retry | retry_undo | left | clear | boot | finish) "$word" "$@" ;;
+keep | bar | release | empty | single | put | undo | use_package_user | restart_manager | hand_back | retry | retry_undo | left | clear | boot | finish) "$word" "$@" ;;
 *) fail "unknown word: $word" ;;
 esac

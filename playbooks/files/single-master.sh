@@ -56,10 +56,11 @@ newest_changelog() {
 	done
 }
 
-# is_current DIRECTORY: succeeds if metadata.mfs is complete, and has every logged change.
+# is_current DIRECTORY [LOG_DIRECTORY]: succeeds if metadata.mfs is complete, and has every logged
+# change.
 is_current() {
 	is_complete "$1/metadata.mfs" || return
-	log=$(newest_changelog "$1")
+	log=$(newest_changelog "${2:-$1}")
 	[ -n "$log" ] || return 0
 	last_line=$(tail -n 1 "$log") || return
 	[ "$(saved_version "$1/metadata.mfs")" -gt "${last_line%%:*}" ]

@@ -8,6 +8,7 @@ mod finish;
 mod migrate;
 mod new_pair;
 mod reformat;
+mod source_builds;
 mod undo;
 mod verify;
 

@@ -96,7 +96,7 @@ capabilities! {
         "the entries of `topology` with a name are ignored";
     IP_MAP_FROM_START: Master 4 . 57 . 6,
         "apply mfsipmap.cfg when it starts",
-        "after each start or failover, `ipmap` has no effect until mfsmaster is reloaded";
+        "the HA agent reloads mfsmaster after each start";
     SYNC_FROM_START: Chunkserver 3 . 0 . 98,
         "read HDD_FSYNC_BEFORE_CLOSE when it starts",
         "a chunkserver reloads its settings after each start";

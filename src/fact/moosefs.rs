@@ -46,6 +46,8 @@ pub struct MooseFsFacts {
     pub further_connections: Vec<(u16, Ipv4Addr)>,
     /// Masters: the content of DATA_PATH, whether or not the volume is mounted over it.
     pub data: MetadataDirListing,
+    /// Masters: the user who owns the metadata in DATA_PATH.
+    pub metadata_owner: Option<String>,
     /// Masters: the headers of metadata files in the packages' default directory, which a
     /// standalone master would use.
     pub default_dir_headers: BTreeMap<String, MetadataHeader>,

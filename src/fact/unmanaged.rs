@@ -16,6 +16,7 @@ pub mod mounts;
 pub mod remark;
 pub mod render;
 pub mod roles;
+pub mod source_build;
 #[cfg(test)]
 pub mod testing;
 
@@ -91,6 +92,8 @@ pub struct UnmanagedMachine {
     pub drbd_dump: String,
     /// What Pacemaker or Heartbeat reports, if one of them runs.
     pub manager_report: manager::ManagerReport,
+    /// The running programs that were built from source.
+    pub source_builds: Vec<source_build::SourceBuiltProgram>,
     /// The answer of the machine's mfsmaster, if one runs.
     pub master_report: Option<Result<Box<MasterReport>, String>>,
     /// The answer of each mfschunkserver that runs, by its port.
@@ -129,14 +132,15 @@ impl UnmanagedMachine {
     /// Returns the configuration file of `daemon`: the one that it was given with `-c`, or else the
     /// first of its two default locations that exists (`main` in mfscommon/main.c).
     pub fn config_path(&self, daemon: &str) -> String {
-        if let Some(path) = self.daemon(daemon).and_then(RunningDaemon::config_path) {
-            return path.to_owned();
-        }
-        self.default_or_legacy_config_path(daemon)
+        let process = self.daemon(daemon);
+        let given = process.and_then(RunningDaemon::config_path);
+        given.map_or_else(|| self.built_in_config_path(daemon, process), str::to_owned)
     }
 
-    fn default_or_legacy_config_path(&self, daemon: &str) -> String {
-        let [default, legacy] = [default_config_path(daemon), format!("/etc/{daemon}.cfg")];
+    /// Returns where `process` looks for the file `NAME.cfg` by default.
+    fn built_in_config_path(&self, name: &str, process: Option<&RunningDaemon>) -> String {
+        let etc = process.and_then(|process| process.built_in_etc.as_deref()).unwrap_or("/etc");
+        let [default, legacy] = [format!("{etc}/mfs/{name}.cfg"), format!("{etc}/{name}.cfg")];
         let exists = |path: &str| self.files.content(path).is_some();
         if !exists(&default) && exists(&legacy) { legacy } else { default }
     }

@@ -264,8 +264,8 @@ pub fn check_same_versions(
 /// Returns a refusal if a node is a metalogger or chunkserver but lacks the package of that daemon.
 ///
 /// An adoption restarts these daemons through the units of their packages before `mfsctl provision`
-/// installs anything. A daemon that was built from source would be stopped, and nothing would
-/// replace it.
+/// installs anything. A daemon without its package, as in a container, would be stopped, and nothing
+/// would replace it.
 pub fn check_daemons_packaged(
     roles: &BTreeSet<NodeRole>,
     packages: &PackageFacts,

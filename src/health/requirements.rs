@@ -112,10 +112,12 @@ pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node
                     .map_or_else(|| uses_public_port(*port), |source| source == node.address)
             })
         });
-        // The cluster works without its web monitor, and with masters outside the storage network.
+        // The cluster works without its web monitor. Only for alerts must the masters reach the
+        // storage network.
         let is_required = |port: &u16| {
             *port != cluster.moosefs.cgi_port
-                && other.address_for_port(cluster, *port) == other.address
+                && (other.address_for_port(cluster, *port) == other.address
+                    || !cluster.notify.is_empty())
         };
         destinations.extend(ports.filter(is_required).map(|port| (other, port)));
     }
@@ -515,5 +517,16 @@ mod tests {
         };
 
         assert_eq!(["node1", "node5", "node8"].map(connects_to_node3), [false, true, true]);
+    }
+
+    #[test]
+    fn masters_that_send_alerts_need_the_storage_network() {
+        let mut cluster =
+            crate::step::testing::cluster_with_node3(crate::step::testing::STORAGE_NODE);
+        cluster.notify.to.push("ops@example.com".to_owned());
+
+        let destinations = port_destinations(&cluster, cluster.node("node1").unwrap());
+
+        assert!(destinations.iter().any(|(node, port)| node.name == "node3" && *port == 9522));
     }
 }

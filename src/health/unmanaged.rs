@@ -6,6 +6,7 @@ pub mod differences;
 mod master_lists;
 mod other_software;
 mod shared_address;
+pub mod source_builds;
 
 use std::net::Ipv4Addr;
 
@@ -40,6 +41,7 @@ pub fn assess_unmanaged_cluster(
     let manager = masters.iter().find_map(|machine| running_manager(machine));
     check_vip_on_active_master(draft.vip.0, &masters, manager, remarks);
     master_lists::check_master_lists(draft, machines, remarks);
+    source_builds::note_source_builds(draft, machines, remarks);
     for machine in &masters {
         // Beside another manager, keepalived's file is an unused sample.
         let keepalived =
@@ -67,8 +69,10 @@ pub fn assess_unmanaged_cluster(
         }
     }
 
+    let packages_of = |machine| source_builds::expected_packages(machine, &masters);
     if let [first, second] = masters.as_slice()
-        && let Some(refusal) = check_same_versions(&first.packages, &second.packages, manager)
+        && let Some(refusal) =
+            check_same_versions(&packages_of(first), &packages_of(second), manager)
     {
         remarks.add_for_cluster(RemarkSeverity::Blocker, refusal.found, refusal.fix);
     }
@@ -79,7 +83,7 @@ pub fn assess_unmanaged_cluster(
             continue;
         };
         let blockers = [
-            check_daemons_packaged(&draft_node.roles, &machine.packages),
+            check_daemons_packaged(&draft_node.roles, &packages_of(machine)),
             check_units_not_masked(&draft_node.roles, &machine.units),
         ];
         blockers.into_iter().flatten().for_each(|refusal| {
@@ -132,13 +136,14 @@ pub fn assess_single_master_cluster(
     let masters = Vec::from_iter(machines.iter().filter(|m| has_role(draft, m, NodeRole::Master)));
     shared_address::check_shared_addresses(machines, old, &masters, remarks);
     master_lists::check_master_lists(draft, machines, remarks);
+    source_builds::note_source_builds(draft, machines, remarks);
 
     let device = draft.resource.device.as_deref().unwrap_or_default();
     for machine in machines {
         // The conversion installs the packages of the new roles.
         let current_roles = roles::detect_roles(machine, false);
-        let mut blockers =
-            Vec::from_iter(check_daemons_packaged(&current_roles, &machine.packages));
+        let packages = source_builds::expected_packages(machine, &[]);
+        let mut blockers = Vec::from_iter(check_daemons_packaged(&current_roles, &packages));
         blockers.extend(check_units_not_masked(&current_roles, &machine.units));
         if std::ptr::eq(machine, old) || has_role(draft, machine, NodeRole::Master) {
             blockers.extend(find_boot_and_cron_conflicts(machine, device, &draft.mount_point));

@@ -13,5 +13,6 @@ pub mod removal;
 pub mod repair_volume;
 pub mod restore;
 pub mod scheduler;
+pub mod source_build;
 pub mod start_stop;
 pub mod upgrade;

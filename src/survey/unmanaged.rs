@@ -96,6 +96,7 @@ pub fn survey_unmanaged_machine(
         ..UnmanagedMachine::default()
     };
 
+    machine.identify_source_builds();
     read_referenced_files(node, transport, &mut machine)?;
     query_daemons(transport, &mut machine);
     Ok(machine)

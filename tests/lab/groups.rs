@@ -15,6 +15,7 @@ use crate::platforms::{cgroup_v1, lived_in, routed_vip, selinux, servers, ubuntu
 use crate::provisioning::{
     adopt, adopt_drbd, adopt_managers, adopt_plain, bad_environment, cluster_removal, config_trial,
     convert, guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
+    source_build,
 };
 use crate::recovery::{backup, only_copy, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
@@ -102,6 +103,15 @@ pub const GROUPS: &[ScenarioGroup] = &[
         ],
     )
     .variant("ucarp"),
+    ScenarioGroup::new("adopt-source", inventory!("guides"), &[guides::source::SCENARIOS])
+        .requires(source_build::SOURCE_BUILD_ENV_VAR),
+    ScenarioGroup::new(
+        "adopt-source-pair",
+        inventory!("adopt-managers"),
+        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+    )
+    .variant(adopt_managers::SOURCE_VARIANT)
+    .requires(source_build::SOURCE_BUILD_ENV_VAR),
     ScenarioGroup::new("adopt-variations", inventory!("guides"), &[guides::variations::SCENARIOS]),
     ScenarioGroup::new(
         "adopt-storage",

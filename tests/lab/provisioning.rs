@@ -15,5 +15,6 @@ pub mod inventory_changes;
 pub mod readme;
 pub mod reference;
 pub mod renamed_nodes;
+pub mod source_build;
 pub mod speed_notes;
 pub mod unmanaged;

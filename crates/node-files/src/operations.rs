@@ -67,8 +67,14 @@ declare_files! {
     /// mfsmaster's settings with that directory, until the metadata is there.
     ADOPTED_MASTER_CFG = "/etc/mfs/mfsmaster.cfg.adopted", Masters, Shared, ByCommand;
     /// What an adoption has moved aside: a file for the DRBD resource, the content of the mount
-    /// point, or UCARP's program.
-    MOVED_BY_ADOPTION = "**/*.before-mfsctl", Masters, Tree, Operator;
+    /// point, UCARP's program, or the unit of a source build.
+    MOVED_BY_ADOPTION = "**/*.before-mfsctl", All, Tree, Operator;
+    /// The programs that were built from source, and the metadata that they last saved.
+    SOURCE_BUILD_COPIES = "**/before-mfsctl", All, Tree, Operator;
+    /// The link that is about to replace such a program.
+    SOURCE_BUILD_LINK = "**/.mfsctl-link", All, Special, ByCommand;
+    /// The package lists of a query that must change nothing.
+    OFFERS_DIR = "/var/tmp/mfsctl-offers.*", All, Tree, ByCommand;
     /// What worked before an adoption, and the daemons' original files.
     ADOPTION_BASELINE_DIR = "/var/lib/mfsctl/before-adoption", All, Tree, ByCommand;
     /// The records of a conversion between a single master and a pair.
@@ -80,14 +86,14 @@ declare_files! {
     /// The metadata that a conversion or a reformat stages on the volume.
     CONVERSION_STAGING_DIR = "**/.mfsctl-conversion", Masters, Tree, ByCommand;
     /// Locked while a step of a conversion runs.
-    CONVERSION_LOCK = "/run/lock/mfsctl-conversion.lock", Masters, Special, Reboot;
+    CONVERSION_LOCK = "/run/lock/mfsctl-conversion.lock", All, Special, Reboot;
     /// mfsmaster's settings while it replays a single master's changelogs.
     RECOVERY_SETTINGS = "/run/mfsctl-recovery.*", Masters, Secret, ByCommand;
     /// The metadata that a conversion or `remove-ha` has moved out of a data directory.
     DISPLACED_METADATA = "**/before-mfsctl-*", Masters, Tree, Operator;
     /// Gives a single master the former virtual IP, after `remove-ha` or `adopt --undo`.
     ADDRESS_UNIT_FILE = "/etc/systemd/system/moosefs-address.service", Masters, Text, Operator;
-    /// Tells systemd where the lock file of that master is.
+    /// Tells systemd where that master, or one that was built from source, has its files.
     DATA_PATH_DROP_IN = "/etc/systemd/system/moosefs-master.service.d/data-path.conf",
         Masters, Text, Operator;
 }

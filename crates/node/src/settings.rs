@@ -76,6 +76,8 @@ pub struct HaSettings {
     pub group_commit: bool,
     /// Whether a change may be acknowledged from the standby's memory.
     pub memory_commit: bool,
+    /// Whether mfsmaster must reload its configuration as soon as it has started.
+    pub reloads_after_start: bool,
     /// Where the library for group commit is installed.
     pub preload_library: PathBuf,
     /// The address that keepalived adds when it elects this node.
@@ -186,6 +188,7 @@ impl HaSettings {
                 // An unknown value must not keep the agent from starting.
                 _ => WarmStandbyMode::No,
             },
+            reloads_after_start: value_or("RELOAD_AFTER_START", "no") == "yes",
             group_commit: value_or("GROUP_COMMIT", "no") == "auto",
             memory_commit: value_or("DURABILITY", "disks") == "memory",
             preload_library: value_or("PRELOAD_LIBRARY", GROUP_COMMIT_LIBRARY).into(),

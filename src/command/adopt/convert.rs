@@ -3,6 +3,7 @@
 
 mod cutover;
 mod inspect;
+mod packaging;
 mod rollback;
 mod staging;
 
@@ -12,8 +13,9 @@ use moosefs::metadata::estimate_restart_seconds;
 use serde_json::json;
 
 use self::inspect::OldMasterStatus;
-use super::examine::examine_cluster;
+use super::examine::{Examination, examine_cluster};
 use super::finish::apply_stages_with;
+use super::source_builds::SourceBuildPlan;
 use super::verify::{AdoptionVerifier, forget_baseline, record_baseline};
 use super::{AdoptArgs, refusal_error};
 use crate::engine::converge::PlaybookJob;
@@ -143,8 +145,10 @@ impl<'a> ConversionRun<'_, 'a> {
     ) -> Result<()> {
         let Some(mut state) = self.ensure_old_master_serves(route, state)? else { return Ok(()) };
         let cluster = self.operation.cluster;
-        let baseline = examine_cluster(self.operation, self.args, &state, Some(route.old))?;
-        let status = self.inspect_old_master(route.old, &state)?;
+        let Examination { baseline, source_builds } =
+            examine_cluster(self.operation, self.args, &state, Some(route.old))?;
+        let mut status = self.inspect_old_master(route.old, &state)?;
+        packaging::assume_moved(&source_builds, cluster, route.old, &mut state, &mut status)?;
 
         // The plan assumes the records that the run writes first.
         let has_vip = has_vip(cluster, &state, route);
@@ -152,11 +156,11 @@ impl<'a> ConversionRun<'_, 'a> {
         assume_phase(&mut state, &route.first.name, ConversionPhase::NewPrepared);
 
         let options = self.run_options(Some(&status));
-        let scope =
-            PlanScope { skip: LATER_STAGES.map(str::to_owned).into(), ..PlanScope::default() };
+        let skip = LATER_STAGES.into_iter().chain([packaging::CHUNKSERVER_STAGE]);
+        let scope = PlanScope { skip: skip.map(str::to_owned).collect(), ..PlanScope::default() };
         let mut job = PlaybookJob::new(PLAYBOOK, cluster, scope, options.clone(), state)?;
         job.plan.notes.extend(preview_commit_speed(self.operation, &job.state));
-        self.print_plan(route, &job.plan, &status);
+        self.print_plan(route, &job.plan, &status, &source_builds);
         self.run_preflight_checks(route, &job, &status, has_vip)?;
         if self.args.dry_run {
             return Ok(());
@@ -165,8 +169,10 @@ impl<'a> ConversionRun<'_, 'a> {
         let prompt = format!("{} takes over: {}", route.first.name, forecast_stall(&status));
         self.operation.confirm(self.args.yes, &prompt)?;
         self.begin_changes()?;
+        source_builds.install(self.operation, &mut self.results)?;
         record_baseline(self.operation, &baseline)?;
-        self.prepare(route, job)?;
+        self.prepare(route, job, &source_builds)?;
+        self.restart_packaged_chunkservers(&source_builds, options)?;
         measure_commit_speed(self.operation);
 
         let staged = self.stage_metadata(route)?;
@@ -248,7 +254,13 @@ impl<'a> ConversionRun<'_, 'a> {
 
     /// Prints the phases of the conversion, the plan of its preparation, and the clients that need
     /// attention. JSON is printed only for a dry run.
-    fn print_plan(&self, route: ConversionRoute, plan: &ClusterPlan, status: &OldMasterStatus) {
+    fn print_plan(
+        &self,
+        route: ConversionRoute,
+        plan: &ClusterPlan,
+        status: &OldMasterStatus,
+        source_builds: &SourceBuildPlan,
+    ) {
         let operation = &*self.operation;
         let forecast = forecast_stall(status);
         if operation.context.is_json() {
@@ -258,16 +270,19 @@ impl<'a> ConversionRun<'_, 'a> {
                     "to": route.first.name,
                     "forecast": forecast,
                     "clients": status.clients,
+                    "source_builds": source_builds.to_json(),
                     "plan": report::plan::plan_json(plan, self.args.diff, &operation.masker),
                 }));
             }
             return;
         }
 
-        let mut text = format!(
+        let (restarts, downtime) = packaging::describe_restarts(source_builds, route.old);
+        let mut text = source_builds.render(operation, self.args.diff, restarts);
+        text += &format!(
             "1. Prepare the pair while {old} serves, from now on also at {vip}:\n\n{plan}\n\
              2. Back up the metadata, and restore it on {first} as a test\n\
-             3. Stop {old}, and start {first}: THE ONLY DOWNTIME; {forecast}\n\
+             3. Stop {old}, and start {first}: {downtime}; {forecast}\n\
              4. Configure the rest, as `mfsctl provision` does",
             old = route.old.name,
             first = route.first.name,
@@ -296,12 +311,23 @@ impl<'a> ConversionRun<'_, 'a> {
     }
 
     /// Records the conversion, gives the old master the virtual IP, and applies the preparation.
-    fn prepare(&mut self, route: ConversionRoute, job: PlaybookJob) -> Result<()> {
+    fn prepare(
+        &mut self,
+        route: ConversionRoute,
+        mut job: PlaybookJob,
+        source_builds: &SourceBuildPlan,
+    ) -> Result<()> {
         let cluster = self.operation.cluster;
         let begin = new_master_action(cluster, "record the conversion", &["begin"]);
         capture_output(self.operation, route.first, &begin)?;
         let serve = serve_old_master_action(cluster, route.old, self.old_master_recovery);
         capture_output(self.operation, route.old, &serve)?;
+
+        if !source_builds.moves.is_empty() {
+            self.restart_packaged_master(source_builds, route.old)?;
+            source_builds.restart_metaloggers(self.operation)?;
+            job.replan(self.observe_all())?;
+        }
 
         let results = self.operation.converge(job)?;
         let failures = run::format_stop_reasons(&results);

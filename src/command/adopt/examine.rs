@@ -2,6 +2,7 @@
 //! inventory. The entry point is [`examine_cluster`].
 
 use super::AdoptArgs;
+use super::source_builds::{SourceBuildPlan, plan_package_moves};
 use super::verify::load_baseline;
 use crate::error::{Error, Result};
 use crate::fact::conversion::conversion_phase;
@@ -17,7 +18,14 @@ use crate::step::{ClusterState, facts_of};
 use crate::survey::unmanaged::survey_unmanaged_machine;
 use crate::workflow::operation::Operation;
 
-/// Repeats the discovery, and returns what works now. `old` is the single master of a conversion.
+/// What the examination of the running cluster has found.
+pub struct Examination {
+    /// What works now.
+    pub baseline: ClusterBaseline,
+    pub source_builds: SourceBuildPlan,
+}
+
+/// Repeats the discovery. `old` is the single master of a conversion.
 ///
 /// # Errors
 /// Refuses the adoption if there is a blocker, or a difference that `--accept` does not name. The
@@ -27,7 +35,7 @@ pub fn examine_cluster(
     args: &AdoptArgs,
     state: &ClusterState,
     old: Option<&Node>,
-) -> Result<ClusterBaseline> {
+) -> Result<Examination> {
     let cluster = operation.cluster;
     let (names, machines) = survey_machines(operation, state)?;
     let machine_of = |node: &Node| {
@@ -55,7 +63,10 @@ pub fn examine_cluster(
             .for_each(|earlier| baseline.include_daemons_of(earlier));
     }
     baseline.exclude(&args.accept);
-    Ok(baseline)
+
+    let by_node = examined().map(|(name, machine)| (name.as_str(), machine)).collect();
+    let source_builds = plan_package_moves(operation, state, &by_node, serving, old.is_none())?;
+    Ok(Examination { baseline, source_builds })
 }
 
 /// Returns the names and the facts of the nodes. Only an unreachable client or metalogger is left

@@ -9,6 +9,7 @@ use remote::CommandRequest;
 use serde_json::json;
 
 use super::examine::examine_cluster;
+use super::source_builds::SourceBuildPlan;
 use super::verify::record_baseline;
 use super::{AdoptArgs, adoption_run_options, convert, finish, reformat, refusal_error, undo};
 use crate::context::CommandContext;
@@ -140,20 +141,24 @@ fn prepare_and_switch_over(
     args: &AdoptArgs,
     accepted: &[CheckName],
     direction: SwitchoverDirection,
-    state: ClusterState,
+    mut state: ClusterState,
     results: &mut HostResults,
 ) -> Result<ControlFlow<(), Option<SwitchoverOutcome>>> {
+    // Once the masters have been prepared, they no longer look as the discovery expects.
+    let is_untouched =
+        state.values().flatten().all(|facts| adoption_stage(facts) == AdoptionStage::NotStarted);
+    let examination =
+        is_untouched.then(|| examine_cluster(operation, args, &state, None)).transpose()?;
+    let (baseline, source_builds) = examination
+        .map(|examination| (Some(examination.baseline), examination.source_builds))
+        .unwrap_or_default();
+    source_builds.assume_installed(direction.cluster, &mut state);
+
     let mut refusals = adoption::find_adoption_blockers(direction.cluster, &state, direction.from);
     refusals.extend(check_master_files(operation, direction)?);
     if !refusals.is_empty() {
         return Err(refusal_error(&refusals));
     }
-
-    // Once the masters have been prepared, they no longer look as the discovery expects.
-    let is_untouched =
-        state.values().flatten().all(|facts| adoption_stage(facts) == AdoptionStage::NotStarted);
-    let baseline =
-        is_untouched.then(|| examine_cluster(operation, args, &state, None)).transpose()?;
 
     let moves_metadata = master::data_path_if_mount_point(direction.cluster, &state).is_some();
     let reformats = facts_of(&state, &direction.from.name)
@@ -171,7 +176,14 @@ fn prepare_and_switch_over(
         true => REFORMAT_FORECAST.to_owned(),
         false => describe_expected_pause(&operation.past_switchover_timings(), None),
     };
-    print_adoption_plan(operation, args, direction, &job.plan, &forecast, reformats);
+    print_adoption_plan(
+        operation,
+        args,
+        direction,
+        (&source_builds, &job.plan),
+        &forecast,
+        reformats,
+    );
     change::ensure_no_refused_or_unknown_hosts(operation, &[&job.plan])?;
     ensure_no_vip_conflict(operation, &job.state, "adopt", accepted)?;
     if args.dry_run {
@@ -184,6 +196,7 @@ fn prepare_and_switch_over(
     };
     operation.confirm(args.yes, &format!("{change}: {forecast}"))?;
     operation.journal_start()?;
+    move_to_packages(operation, &source_builds, &mut job, results)?;
     if let Some(baseline) = &baseline {
         record_baseline(operation, baseline)?;
     }
@@ -211,6 +224,25 @@ fn prepare_and_switch_over(
         });
     }
     Ok(ControlFlow::Continue(Some(switchover_outcome)))
+}
+
+/// Installs the packages that replace source builds, restarts the metaloggers, and plans the
+/// preparation again. After a failure, it ends the operation.
+fn move_to_packages(
+    operation: &mut Operation,
+    source_builds: &SourceBuildPlan,
+    job: &mut PlaybookJob,
+    results: &mut HostResults,
+) -> Result<()> {
+    if source_builds.moves.is_empty() {
+        return Ok(());
+    }
+
+    source_builds
+        .install(operation, results)
+        .and_then(|()| source_builds.restart_metaloggers(operation))
+        .inspect_err(|error| operation.journal_end_as(error.kind.into(), results))?;
+    job.replan(operation.observe_hosts(&operation.cluster.all_names()))
 }
 
 /// Converts the volume to XFS, and then makes both replicas identical.
@@ -256,7 +288,7 @@ fn print_adoption_plan(
     operation: &Operation,
     args: &AdoptArgs,
     direction: SwitchoverDirection,
-    plan: &ClusterPlan,
+    (source_builds, plan): (&SourceBuildPlan, &ClusterPlan),
     forecast: &str,
     reformats: bool,
 ) {
@@ -269,6 +301,7 @@ fn print_adoption_plan(
                 "from": from,
                 "to": if reformats { from } else { to },
                 "forecast": forecast,
+                "source_builds": source_builds.to_json(),
                 "plan": plan,
             });
             report::print_json(&document);
@@ -283,15 +316,18 @@ fn print_adoption_plan(
         true => (format!("2. Convert the volume to XFS on {from}: {downtime}\n3. {compare}"), to),
         false => (format!("2. {compare}\n3. Switch over from {from} to {to}: {downtime}"), from),
     };
-    let text = format!(
-        "1. Prepare both masters; clients notice nothing, and everything can be undone. Automatic \
+    let restarts = "The metaloggers restart first, mfsmaster in its only downtime, and the \
+                    chunkservers one by one afterwards";
+    let text = source_builds.render(operation, args.diff, restarts)
+        + &format!(
+            "1. Prepare both masters; clients notice nothing, and everything can be undone. Automatic \
          failover is unavailable for about a minute:\n\n\
          {}\n\
          {middle_phases}\n\
          4. Configure the rest, as `mfsctl provision` does: {standby} as standby, chunkservers one \
          by one, mounts without unmounting",
-        operation.render_plan(plan, args.diff),
-    );
+            operation.render_plan(plan, args.diff),
+        );
     if args.dry_run { report::print_data(&text) } else { report::print_message(&text) }
 }
 

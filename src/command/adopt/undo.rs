@@ -5,11 +5,11 @@ use super::verify::AdoptionVerifier;
 use super::{AdoptArgs, adoption_run_options};
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
-use crate::fact::adoption::{AdoptionStage, ReformatPhase, adoption_stage};
+use crate::fact::adoption::{AdoptionStage, ReformatPhase, adoption_stage, needs_reformat};
 use crate::fact::journal::RunResult;
 use crate::health::adoption::RemainingAdoptionWork;
 use crate::inventory::daemon::MooseFsDaemon;
-use crate::inventory::layout::high_availability::{HA_CONF, HA_UNIT};
+use crate::inventory::layout::high_availability::HA_CONF;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook;
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
@@ -52,15 +52,13 @@ pub fn run_adopt_undo(
     let has_agent = |node: &Node| {
         facts_of(state, &node.name).is_some_and(|facts| facts.files.content(HA_CONF).is_some())
     };
-    // Before the HA agent's first start, there is no quorum, and nothing has promoted a master.
-    let was_agent_started =
-        [from, to].iter().filter_map(|node| facts_of(state, &node.name)).any(|facts| {
-            let unit = facts.units.get(HA_UNIT);
-            unit.is_enabled() || unit.is_active()
-        });
+    // A volume with ext4 gets its HA agent only after the conversion, so there is no quorum yet.
+    let awaits_reformat = matches!(remaining, RemainingAdoptionWork::Reformat(_))
+        || facts_of(state, &from.name)
+            .is_some_and(|facts| needs_reformat(facts, &operation.cluster.mount_point));
     let is_replicated =
         facts_of(state, &to.name).is_some_and(|facts| is_live_replica(operation.cluster, facts));
-    if has_agent(from) && has_agent(to) && was_agent_started && !is_replicated {
+    if has_agent(from) && has_agent(to) && !awaits_reformat && !is_replicated {
         ensure_peer_is_not_newer(operation, state, from)?;
     }
 

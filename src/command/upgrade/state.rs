@@ -331,17 +331,8 @@ fn probe_all_releases(
             .ok_or_else(|| step::survey_failure_reason(state, &node.name))?;
         let family = facts.system.os.family().ok_or("its distribution is not known")?;
         let options = RunOptions::default();
-        let next = pending_apt_sources_list(&StepView {
-            cluster,
-            node,
-            facts,
-            state,
-            pending_markers: &facts.pending,
-            planned_fstab: None,
-            refused_nodes: &[],
-            options: &options,
-        })
-        .unwrap_or_default();
+        let view = StepView::outside_plan(cluster, node, facts, state, &options);
+        let next = pending_apt_sources_list(&view).unwrap_or_default();
 
         let script_args = [
             package_tool(family),

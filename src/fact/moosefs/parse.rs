@@ -210,6 +210,9 @@ fn add_stat_lines(
         if name.contains("_ml") && dir == moosefs_layout::metalogger_dir(node) {
             facts.metalogger.files.insert(name.to_owned(), file);
         } else if dir == data {
+            if name == "metadata.mfs.back" {
+                facts.metadata_owner = Some(owner.to_owned());
+            }
             facts.data.files.insert(name.to_owned(), file);
         }
     }

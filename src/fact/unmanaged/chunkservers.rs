@@ -47,7 +47,7 @@ impl UnmanagedMachine {
         process: Option<&'a RunningDaemon>,
         has_others: bool,
     ) -> UnmanagedChunkserver<'a> {
-        let default_path = self.default_or_legacy_config_path(PROGRAM);
+        let default_path = self.built_in_config_path(PROGRAM, process);
         let config_path =
             process.and_then(RunningDaemon::config_path).unwrap_or(&default_path).to_owned();
         let settings = config::parse_daemon_settings(self.file_text(&config_path)).0;

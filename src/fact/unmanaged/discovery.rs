@@ -29,6 +29,12 @@ pub struct RunningDaemon {
     pub group: Option<String>,
     /// The unit whose own command starts it, as opposed to one that runs a login or a script.
     pub launcher: Option<String>,
+    /// The path of a MooseFS program; `None` if it runs in a container.
+    pub program: Option<String>,
+    /// The directory for configuration files that the program was built with, unless it is `/etc`.
+    pub built_in_etc: Option<String>,
+    /// Whether an adoption has replaced the program since the process started.
+    pub is_replaced: bool,
     /// For mfsmaster: the local and the remote end of each TCP connection of the machine.
     pub connections: Vec<(SocketAddrV4, SocketAddrV4)>,
 }
@@ -61,6 +67,9 @@ impl RunningDaemon {
             "user" => self.user = Some(value.to_owned()),
             "group" => self.group = Some(value.to_owned()),
             "launcher" => self.launcher = Some(value.to_owned()),
+            "program" => self.program = Some(value.to_owned()),
+            "etc" => self.built_in_etc = Some(value.to_owned()),
+            "replaced" => self.is_replaced = true,
             "connection" => {
                 let mut ends = value.split_whitespace().filter_map(|word| word.parse().ok());
                 self.connections.extend(ends.next().zip(ends.next()));
@@ -95,7 +104,8 @@ pub fn discovery_probe() -> ShellProbe {
 /// line after a space, and by lines `KIND VALUE` with further details. Since 3.0.104 mfsmount
 /// replaces its arguments with its mount point. Its options are then read from the mount's `.params`
 /// file, and of a password only that there is one. The meta file system has no such file, and is
-/// recognised by its directories.
+/// recognised by its directories. A program's built-in configuration directory is taken from one of
+/// its messages, because running a program that any user may have started is not safe.
 ///
 /// The second lists configuration files, including custom scripts that keepalived, cron or the boot
 /// process call; such a script may be on a mount that hangs. The third lists the master's host

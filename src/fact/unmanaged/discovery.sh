@@ -1,5 +1,6 @@
 # Prints three parts: the processes of MooseFS and of failover software, the paths of configuration
 # files, and the host names of the master with their addresses. Expects the function `bounded`.
+configs='/etc/mfs/*.cfg /etc/mfs*.cfg'
 for p in /proc/[0-9]*; do
   read -r n 2>/dev/null <"$p/comm" || continue
   [ "$n" != mount.moosefs ] || n=mfsmount
@@ -9,6 +10,16 @@ for p in /proc/[0-9]*; do
   echo "@${p#/proc/}|$n|$u|$(readlink "$p/cwd")"
   a=$(tr '\0\n' '\n ' 2>/dev/null <"$p/cmdline")
   printf '%s\n' "$a" | sed 's/^/ /'
+  # shellcheck disable=SC3013 # dash and bash have it
+  case $n in mfsmaster | mfsmetalogger | mfschunkserver | mfsmount)
+    if e=$(readlink "$p/exe") && [ "$p/root" -ef / ]; then
+      e=${e% (deleted)}
+      echo "program $e"
+      ! cmp -s "$p/exe" "${e%/*}/before-mfsctl/${e##*/}" || echo 'replaced yes'
+      d=$(LC_ALL=C grep -aom 1 "please move $n.cfg from /[^ ]*/ to " "$p/exe" | sed -n '1s,.* from /*\(.*\)/ to ,/\1,p')
+      [ "${d:-/etc}" = /etc ] || { echo "etc $d" && configs="$configs $d/mfs/*.cfg $d/mfs*.cfg"; }
+    fi ;;
+  esac
   case $n:$a in
   'mfsmount:mfsmount (mounted on: '*)
     m=${a#*: }
@@ -29,7 +40,7 @@ for p in /proc/[0-9]*; do
   [ -z "$u" ] || ! systemctl show -p ExecStart "$u" 2>/dev/null | grep -q "$n" || echo "launcher $u"
 done
 echo ---
-for f in /etc/mfs/*.cfg /etc/mfs*.cfg \
+for f in $configs \
   $(sed -nE 's/^[[:space:]]*[A-Z_]+_FILENAME[[:space:]]*=[[:space:]]*([^#[:space:]]+).*/\1/p' /etc/mfs/*.cfg 2>/dev/null) \
   $(sed 's/^[[:space:]]*#.*//' /etc/fstab /etc/rc.local /etc/mfs/mfsmount.cfg 2>/dev/null | grep -oE 'mfs(cfg|pass)file=/[^,"'\'';[:space:]]+' | cut -d = -f 2-) \
   /etc/drbd.conf /etc/drbd.d/* /etc/keepalived/* /etc/keepalived/*/* /etc/sysconfig/keepalived /etc/default/keepalived \
@@ -44,7 +55,7 @@ done' sh $(grep -ahv '^[[:space:]]*[#!]' \
   /etc/keepalived/*.conf /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
   /etc/systemd/system/*.service 2>/dev/null | grep -aoE '/[A-Za-z0-9_./+-]+' | grep -vE '^/(usr/)?(s?bin|lib|lib64|libexec|share)/' | sort -u)
 echo ---
-for n in mfsmaster $(sed -n 's/^[[:space:]]*MASTER_HOST[[:space:]]*=[[:space:]]*\([^#[:space:]]*\).*/\1/p' /etc/mfs/*.cfg /etc/mfs/*/*.cfg /etc/mfs-*/mfschunkserver.cfg 2>/dev/null) \
+for n in mfsmaster $(sed -n 's/^[[:space:]]*MASTER_HOST[[:space:]]*=[[:space:]]*\([^#[:space:]]*\).*/\1/p' $configs /etc/mfs/*/*.cfg /etc/mfs-*/mfschunkserver.cfg 2>/dev/null) \
   $(sed -nE -e 's/^[^#]*mfsmaster=([^,[:space:]]+).*/\1/p' -e 's/^[^#]*mfsmount.*[[:space:]]-H[[:space:]]*([^[:space:]]+).*/\1/p' \
     -e 's/^([^#:[:space:]]+):.*[[:space:]]moosefs[[:space:]].*/\1/p' -e 's/^(mfs(meta|mount)?(#|\\043))?([^:[:space:]]+):[0-9/][^ ]* [^ ]+ fuse.*/\4/p' \
     /etc/fstab /etc/rc.local /etc/mfs/mfsmount.cfg /proc/mounts 2>/dev/null | sort -u); do

@@ -8,15 +8,12 @@ use super::UnmanagedMachine;
 use super::config::{self, DiscoveredMount};
 use super::remark::{AdoptionRemarks, RemarkSeverity};
 use crate::fact::conversion::can_follow;
-use crate::inventory::layout::moosefs::MOUNT_CFG;
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{ClientMount, ExportRule};
 use crate::inventory::password::{is_same_password, password_from_text};
 use crate::inventory::secret::Secret;
 use crate::inventory::{export, mount_option, rule};
 
-/// The file that mfsmount reads if [`MOUNT_CFG`] does not exist.
-const OLD_MOUNT_CFG: &str = "/etc/mfsmount.cfg";
 /// Precedes the path of a file that holds a mount's password.
 const PASSWORD_FILE: &str = "mfspassfile=";
 
@@ -324,9 +321,8 @@ fn with_config_file_options(
 ) -> DiscoveredMount {
     let config_path = |option: &String| option.strip_prefix("mfscfgfile=").map(str::to_owned);
     let path = discovered.mount.options.iter().find_map(config_path);
-    let has_default_file = machine.files.content(MOUNT_CFG).is_some();
-    let default_path = if has_default_file { MOUNT_CFG } else { OLD_MOUNT_CFG };
-    let text = machine.file_text(path.as_deref().unwrap_or(default_path));
+    let default_path = || machine.built_in_config_path("mfsmount", machine.daemon("mfsmount"));
+    let text = machine.file_text(&path.unwrap_or_else(default_path));
     if !text.is_empty() {
         discovered.mount.options.retain(|option| config_path(option).is_none());
         config::merge_mount_config(

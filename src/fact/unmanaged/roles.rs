@@ -443,8 +443,8 @@ pub fn storage_entries(machine: &UnmanagedMachine, vg: &str) -> Vec<String> {
     }
 }
 
-/// Returns `official` if the machine's apt or yum sources include moosefs.com, and `distribution`
-/// otherwise.
+/// Returns `official` if the master's apt or yum sources include moosefs.com, or if it was built from
+/// source on a system without MooseFS packages. Returns `distribution` otherwise.
 pub fn detect_package_source(machine: &UnmanagedMachine) -> &'static str {
     let lists = machine.concat_files(|path| {
         path.starts_with("/etc/apt/") || path.starts_with("/etc/yum.repos.d/")
@@ -452,5 +452,7 @@ pub fn detect_package_source(machine: &UnmanagedMachine) -> &'static str {
     let official = lists
         .lines()
         .any(|line| !line.trim_start().starts_with('#') && line.contains("moosefs.com"));
-    if official { "official" } else { "distribution" }
+    let lacks_packages = machine.source_build("mfsmaster").is_some()
+        && !machine.system.os.distribution().has_own_moosefs;
+    if official || lacks_packages { "official" } else { "distribution" }
 }

@@ -116,6 +116,11 @@ impl Cluster {
     pub fn chunkservers(&self) -> impl Iterator<Item = Chunkserver<'_>> {
         self.nodes.iter().flat_map(Node::chunkservers)
     }
+
+    /// Returns whether some machine has several chunkservers.
+    pub fn has_shared_machines(&self) -> bool {
+        self.nodes.iter().any(|node| node.chunkservers().count() > 1)
+    }
 }
 
 impl<'a> Chunkserver<'a> {

@@ -14,6 +14,7 @@ use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_failove
 use crate::fact::capability;
 use crate::fact::file::FileFact;
 use crate::fact::unmanaged::config::parse_fstab_mounts;
+use crate::inventory::layout::chunkserver::PACKAGE_ACCOUNT;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::storage::FSTAB;
@@ -367,7 +368,14 @@ fn plan_undo(view: &StepView) -> StepOutcome {
         Some(_) => "restore the saved files",
         None => "restore the saved files and the old keepalived",
     };
-    StepOutcome::Actions(vec![adopt_script_action(title, &arguments)])
+    let mut actions = vec![adopt_script_action(title, &arguments)];
+
+    // Such a switchover has also given the metadata of a source build to the packages' user.
+    if active.is_some_and(|f| f.moosefs.metadata_owner.as_deref() == Some(PACKAGE_ACCOUNT)) {
+        let title = format!("let mfsmaster start as {PACKAGE_ACCOUNT}, who owns the metadata");
+        actions.push(adopt_script_action(title, &["use_package_user"]));
+    }
+    StepOutcome::Actions(actions)
 }
 
 /// Plans `adopt-retry`: makes the chunkserver try to reconnect to the master every second.

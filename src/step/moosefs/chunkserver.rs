@@ -59,6 +59,11 @@ pub const STEPS: &[StepDefinition] = &[
         plan: plan_chunkserver_running,
     },
     StepDefinition {
+        name: "chunkserver-rejoined",
+        description: "The master sees the chunks of a restarted chunkserver again",
+        plan: plan_wait_for_chunks,
+    },
+    StepDefinition {
         name: "chunkservers-joined",
         description: "The master sees every chunkserver",
         plan: plan_wait_for_chunkservers,
@@ -306,7 +311,10 @@ fn render_unit_file(view: &StepView, server: Chunkserver) -> Result<ManagedFile,
     // `hdd_reload`, not `hdd_init`).
     let needs_reload_for_fsync = !view.facts.has_capability(&capability::SYNC_FROM_START);
     let protect = format!("{} {}", moosefs_layout::PROTECT_SCRIPT, moosefs_layout::CHUNK_MOUNTS);
+    let data_dir = server.data_dir();
+    let disks = server.disks().map(|disk| disk.path.as_str());
     let context = json!({
+        "paths": daemon::unit_settings_for_paths("mfschunkserver", &data_dir, disks),
         "name": files.instance,
         "config": files.config(),
         "mounts": mounts,
@@ -407,10 +415,20 @@ fn ensure_running_actions(view: &StepView, server: Chunkserver) -> Vec<HostActio
     // The machine's next chunkserver may hold the only other replicas.
     let replaces_process = daemon::stop_stray_daemon_action(view, &unit).is_some();
     if replaces_process && serves_clients && !server.node.instances.is_empty() {
-        let title = format!("wait until the chunks of the {} are available again", server.noun());
-        actions.push(rejoin_action(view, server, &title, "start", &[]));
+        actions.push(wait_for_chunks_action(view, server));
     }
     actions
+}
+
+/// Plans `chunkserver-rejoined`: waits for the chunks of each of the node's chunkservers.
+fn plan_wait_for_chunks(view: &StepView) -> StepOutcome {
+    let waits = view.node.chunkservers().map(|server| wait_for_chunks_action(view, server));
+    StepOutcome::from_actions(waits.collect(), "the node has no chunkserver")
+}
+
+fn wait_for_chunks_action(view: &StepView, server: Chunkserver) -> HostAction {
+    let title = format!("wait until the chunks of the {} are available again", server.noun());
+    rejoin_action(view, server, &title, "start", &[])
 }
 
 /// Adds a guard to the action `reload` that stops the run if the reload would delete chunks.

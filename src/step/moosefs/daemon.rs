@@ -80,6 +80,25 @@ pub fn disable_and_stop_command(units: &[&str]) -> Vec<String> {
     script_command(DISABLE_AND_STOP_SCRIPT, units)
 }
 
+/// Returns the settings that a packaged unit needs if its `program` works in `data_dir`, and also
+/// writes to `other_paths`. MooseFS's own units look for the lock file in the default directory, and
+/// Debian's make the system's directories read-only.
+pub fn unit_settings_for_paths<'a>(
+    program: &str,
+    data_dir: &'a str,
+    other_paths: impl IntoIterator<Item = &'a str>,
+) -> Vec<String> {
+    let quote_specifiers = |path: &str| path.replace('%', "%%");
+    let pid_file = (data_dir != moosefs_layout::DATA_DIR)
+        .then(|| format!("PIDFile={}/.{program}.lock", quote_specifiers(data_dir)));
+
+    let is_protected =
+        |path: &&str| ["/usr/", "/etc/", "/boot/"].iter().any(|top| path.starts_with(top));
+    let protected = std::iter::once(data_dir).chain(other_paths).filter(is_protected);
+    let writable = protected.map(|path| format!("ReadWritePaths=-{}", quote_specifiers(path)));
+    pid_file.into_iter().chain(writable).collect()
+}
+
 /// Formats a TCP port as `/proc/net/tcp` does.
 pub fn hex_port(port: u16) -> String {
     format!("{port:04X}")

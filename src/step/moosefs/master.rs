@@ -83,7 +83,7 @@ fn render_master_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     if let Some(auth) = auth_code::master_auth_code(view)? {
         defaults.insert(3, ("AUTH_CODE", auth));
     }
-    if view.cluster.nodes.iter().any(|node| node.chunkservers().count() > 1) {
+    if view.cluster.has_shared_machines() {
         // Replicas then go to different addresses, and not only to different chunkservers.
         defaults.push(("CHUNKS_UNIQUE_MODE", "1"));
     }

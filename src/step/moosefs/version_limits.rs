@@ -79,7 +79,6 @@ const CAPABILITIES_WITHOUT_WORKAROUND: &[&Capability] = &[
     &capability::INVALID_DISKS,
     &capability::RACK_NAMES,
     &capability::REPLICAS_APART,
-    &capability::IP_MAP_FROM_START,
 ];
 
 /// Returns one sentence for each limitation of the installed versions, with the affected nodes and
@@ -109,12 +108,8 @@ fn missing_capability_notes(cluster: &Cluster, node: &Node, facts: &HostFacts) -
         _ if **capability == capability::RACK_NAMES => {
             node.has_role(NodeRole::Master) && cluster.topology.iter().any(|e| e.switch.is_name())
         }
-        _ if **capability == capability::IP_MAP_FROM_START => {
-            node.has_role(NodeRole::Master) && !cluster.ipmap.is_empty()
-        }
         _ if **capability == capability::REPLICAS_APART => {
-            node.has_role(NodeRole::Master)
-                && cluster.nodes.iter().any(|other| other.chunkservers().count() > 1)
+            node.has_role(NodeRole::Master) && cluster.has_shared_machines()
         }
         capability::ExternalProgram::Master => node.has_role(NodeRole::Master),
         _ => node.chunkservers().any(|server| server.disks().count() > 1),

@@ -3,6 +3,7 @@
 
 mod apt;
 mod keys;
+mod offers;
 mod rpm;
 
 use std::cmp::Ordering;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use self::apt::apt_repository_actions;
 pub use self::apt::pending_apt_sources_list;
+pub use self::offers::list_offers_action;
 use self::rpm::{official_repo_file_url, rpm_repository_actions};
 use crate::fact::release;
 use crate::fact::system::PackageFamily;

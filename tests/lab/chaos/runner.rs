@@ -361,7 +361,7 @@ impl<'a> ChaosRunner<'a> {
 
     /// Waits until the chunkservers have run for three minutes. Until then, they deliberately do
     /// not say whether they have a new chunk, so a write that a crash interrupts may fail.
-    pub fn wait_for_chunkserver_uptime(&self) {
+    fn wait_for_chunkserver_uptime(&self) {
         for node in self.layout.chunkservers {
             self.world.wait_until(node, "[ $(cut -d. -f1 /proc/uptime) -ge 180 ]", 240);
         }

@@ -5,6 +5,9 @@
 set -eu
 export DEBIAN_FRONTEND=noninteractive
 device=/dev/vdb
+user=mfs
+# shellcheck source=/dev/null
+[ ! -e /root/build.env ] || . /root/build.env
 
 packages() {
 	# In the lab, apt can reach only the lab's own repository.
@@ -75,7 +78,7 @@ metalogger() {
 
 chunkserver() {
 	mkdir -p /data/mfs
-	chown -R mfs:mfs /data/mfs
+	chown -R "$user:" /data/mfs
 	if [ "$(uname -n)" = node5 ]; then
 		mfschunkserver start
 	else
@@ -94,7 +97,7 @@ client() {
 	mkdir -p /mnt/pro1 /mnt/app/image
 	umount /mnt
 	again mount /data/upload
-	again /usr/bin/mfsmount /mnt2 -H mfsmaster -S /app/image -o mfspassword=9WpV9odJ
+	again "$(command -v mfsmount)" /mnt2 -H mfsmaster -S /app/image -o mfspassword=9WpV9odJ
 }
 
 "$@"

@@ -4,12 +4,16 @@
 use std::time::Duration;
 
 use super::adopt::{assert_all_writes_present, install_runbook_files};
+use super::source_build::{RUNTIME_PACKAGES, assert_daemons_are_packaged, install_source_build};
 use super::unmanaged::{
     adopted_inventory_path, install_packages, on_nodes_in_parallel, run_as_operator,
     run_runbook_part, spawn_as_operator, start_writer,
 };
 use crate::LabScenario;
 use crate::harness::{LabWorld, wait_for_exit};
+
+/// The variant with UCARP, XFS, and a MooseFS that was built from source.
+pub const SOURCE_VARIANT: &str = "source";
 
 const MASTERS: [&str; 2] = ["node1", "node2"];
 const ADDRESSES: [&str; 4] = ["172.16.0.41", "172.16.0.42", "172.16.0.43", "172.16.0.11"];
@@ -19,12 +23,17 @@ const FILES: [(&str, &str); 3] = [
     ("cib.xml", include_str!("adopt_managers/cib.xml")),
     ("ucarp.py", include_str!("adopt_managers/ucarp.py")),
 ];
-const MASTER_PACKAGES: &str = "moosefs-master moosefs-metalogger drbd-utils lvm2 fdisk";
+const STORAGE_PACKAGES: &str = "drbd-utils lvm2 fdisk";
+/// Moves the runbook's files to where a source build expects them, and leaves the rest to its
+/// defaults.
+const USE_SOURCE_BUILD: &str = r#". /root/build.env && rm -f /etc/rc.local
+    [ "$etc" = /etc/mfs ] || [ ! -d /etc/mfs ] || { mv /etc/mfs/* "$etc" && rmdir /etc/mfs; }
+    find "$etc" -name '*.cfg' -exec sed -i -E '/^WORKING_|_FILENAME|= .var.lib.mfs/d' {} +"#;
 
 const SERVES: &str =
     "ip -o -4 addr | grep -q ' 172.16.0.47/' && ss -Hltn 'sport = :9421' | grep -q .";
-/// Prints what an undo must leave as it was. Heartbeat's preferred node is not part of it.
-const PRINT_SETUP: &str = "cat /etc/mfs/*.cfg /etc/drbd.d/* /usr/local/sbin/* /etc/keepalived/*.conf 2>/dev/null | sha256sum; \
+/// Follows `cat`, and prints what an undo must leave as it was. Heartbeat's preferred node is not part of it.
+const PRINT_SETUP: &str = "/etc/drbd.d/* /usr/local/sbin/[uv]* /etc/keepalived/*.conf 2>/dev/null | sha256sum; \
     ip -o -4 addr | sed 's/ brd [0-9.]*//'; find /etc/systemd/system -name '*drbd*' ! -type d -o -name 'zz-*' | sort; \
     cibadmin --query --scope crm_config 2>/dev/null | grep -E 'maintenance|-enabled'; :";
 
@@ -45,7 +54,7 @@ fn commands(w: &LabWorld) -> ManagerCommands {
     match w.variant {
         "pacemaker" => ManagerCommands {
             process: "pacemakerd",
-            packages: "pacemaker pacemaker-cli-utils corosync resource-agents psmisc xfsprogs",
+            packages: "pacemaker pacemaker-cli-utils corosync resource-agents psmisc",
             file_system: "xfs",
             other_service: [
                 r#"cibadmin --create --scope resources --xml-text '<primitive id="web" class="ocf" provider="pacemaker" type="Dummy"/>'"#,
@@ -68,7 +77,7 @@ fn commands(w: &LabWorld) -> ManagerCommands {
         _ => ManagerCommands {
             process: "ucarp",
             packages: "iputils-arping",
-            file_system: "ext4",
+            file_system: if w.variant == SOURCE_VARIANT { "xfs" } else { "ext4" },
             other_service: [
                 "mkdir -p /etc/network && echo 'ucarp-vip 172.16.0.50' >/etc/network/interfaces",
                 "rm /etc/network/interfaces",
@@ -116,8 +125,12 @@ pub const SETUP: &[LabScenario] = &[
     ("interrupted_adoption_is_undone_without_a_restart", |w| {
         // As after a failover, the active master is not the one that Heartbeat prefers.
         on_masters(w, "sed -i 's/^node1/node2/' /etc/ha.d/haresources 2>/dev/null; :");
+        // The packages and their files stay.
+        let files =
+            if w.variant == SOURCE_VARIANT { "" } else { "/etc/mfs/*.cfg /usr/local/sbin/*" };
+        let print_setup = format!("cat {files} {PRINT_SETUP}");
         let state = || {
-            (MASTERS.map(|node| w.sh(node, PRINT_SETUP)), w.sh("node1", "pgrep -o -x mfsmaster"))
+            (MASTERS.map(|node| w.sh(node, &print_setup)), w.sh("node1", "pgrep -o -x mfsmaster"))
         };
         let before = state();
 
@@ -187,6 +200,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_for_next_write(w);
         w.sh(active_and_standby(w)[0], "grep -q '/data/drbd xfs' /proc/mounts");
         on_masters(w, "[ ! -e /root/fenced ]");
+        assert_daemons_are_packaged(w, &["node1", "node2", "node3"]);
         w.assert_files_are_declared();
     }),
     ("cluster_survives_a_power_cut_of_the_active_master", |w| {
@@ -235,12 +249,22 @@ fn active_and_standby(w: &LabWorld) -> [&'static str; 2] {
 /// Installs the node's packages and files. The masters get no keepalived.
 fn install(w: &LabWorld, node: &str) {
     let packages = match node {
-        "node3" => "moosefs-chunkserver".to_owned(),
-        "node6" => "moosefs-client fuse3".to_owned(),
-        _ => format!("{MASTER_PACKAGES} {}", commands(w).packages),
+        _ if w.variant == SOURCE_VARIANT => RUNTIME_PACKAGES,
+        "node3" => "moosefs-chunkserver",
+        "node6" => "moosefs-client fuse3",
+        _ => "moosefs-master moosefs-metalogger",
     };
-    install_packages(w, node, &packages);
+    let ManagerCommands { packages: of_manager, file_system, .. } = commands(w);
+    let xfs_tools = if file_system == "xfs" { "xfsprogs" } else { "" };
+    let of_masters = format!("{STORAGE_PACKAGES} {xfs_tools} {of_manager}");
+    let further = if MASTERS.contains(&node) { of_masters.as_str() } else { "" };
+    install_packages(w, node, &format!("{packages} {further}"));
+
     install_runbook_files(w, node);
+    if w.variant == SOURCE_VARIANT {
+        install_source_build(w, node);
+        w.sh(node, USE_SOURCE_BUILD);
+    }
     if node == "node6" {
         // With the default, a write fails if a master has to boot in the middle of the conversion.
         w.sh(node, "sed -i 's/mfsmaster=/mfsioretries=100,&/' /etc/fstab");
@@ -264,13 +288,13 @@ fn build(w: &LabWorld, node: &str, step: &str) {
 
 /// Starts the manager on both masters, and waits until node1 serves.
 fn start_manager(w: &LabWorld) {
-    let step = format!("{} {}", w.variant, commands(w).file_system);
-    if w.variant == "ucarp" {
-        build(w, "node1", &step);
+    if commands(w).process == "ucarp" {
+        build(w, "node1", "ucarp");
         w.wait_until("node1", SERVES, 60);
-        return build(w, "node2", &step);
+        return build(w, "node2", "ucarp");
     }
 
+    let step = format!("{} {}", w.variant, commands(w).file_system);
     on_nodes_in_parallel(&MASTERS, |node| build(w, node, &step));
     if w.variant == "pacemaker" {
         w.wait_until("node1", "[ $(cibadmin --query | grep -c 'join=\"member\"') = 2 ]", 120);

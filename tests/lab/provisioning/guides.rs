@@ -15,6 +15,7 @@
 //! - `ucarp`: UCARP as its README.Debian configures it, but with a stand-in for the daemon.
 
 mod cluster;
+pub mod source;
 pub mod storage;
 pub mod variations;
 

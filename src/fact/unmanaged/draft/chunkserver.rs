@@ -107,7 +107,8 @@ fn check_start(
     let has_own_unit = process.launcher.as_ref() == Some(&files.unit());
     let reads_own_file = server.config_path == files.config();
 
-    if has_own_unit && server.instance.is_none() {
+    let is_packaged = machine.source_build(&process.name).is_none();
+    if has_own_unit && server.instance.is_none() && is_packaged {
         if let Some((observation, advice)) = find_foreign_start(machine, MooseFsDaemon::Chunkserver)
         {
             remarks.add_for_machine(RemarkSeverity::Blocker, machine, observation, advice);

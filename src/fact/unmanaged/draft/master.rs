@@ -66,18 +66,21 @@ pub fn draft_master_config<'a>(
     Ok(MasterConfig { version, auth_code, exports, topology, ipmap, settings, report })
 }
 
-/// Returns the MooseFS major version of the active master's package. Fails if there is no package
-/// or the version is not supported.
+/// Returns the MooseFS major version of the active master's package, or of its source build. Fails
+/// if the version is unknown or not supported.
 fn detect_version_line(active: &UnmanagedMachine) -> Result<VersionLine, String> {
-    let missing = || {
-        format!(
-            "{}: mfsmaster was not installed from a package, so mfsctl cannot keep it up to date",
-            active.name()
-        )
-    };
-    let text =
-        release::upstream_version(active.packages.version("moosefs-master").ok_or_else(missing)?)
-            .to_owned();
+    let name = active.name();
+    let text = match active.source_build("mfsmaster") {
+        Some(_) => active.answered_master_report().map(|report| report.version.to_string()).ok_or(
+            format!("{name}: mfsmaster does not tell its version: mfsctl needs MooseFS 2 or later"),
+        ),
+        None => active
+            .packages
+            .version("moosefs-master")
+            .map(|version| release::upstream_version(version).to_owned())
+            .ok_or(format!("{name}: mfsmaster is not installed on the machine itself")),
+    }?;
+
     match text.split('.').next() {
         Some("2") => Ok(VersionLine::V2),
         Some("3") => Ok(VersionLine::V3),

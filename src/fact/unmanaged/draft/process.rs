@@ -5,9 +5,10 @@ use remote::shell::shell_join;
 
 use crate::fact::unmanaged::config::setting_value;
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
+use crate::fact::unmanaged::source_build::SourceBuiltProgram;
 use crate::fact::unmanaged::{RunningDaemon, UnmanagedMachine, default_config_path, roles};
 use crate::inventory::daemon::MooseFsDaemon;
-use crate::inventory::layout::moosefs::DATA_DIR;
+use crate::inventory::layout::moosefs::{DATA_DIR, MASTER_UNIT};
 
 /// The user and the group of the packages.
 const USER: &str = "mfs";
@@ -18,11 +19,15 @@ pub fn check_process(
     daemon: MooseFsDaemon,
     remarks: &mut AdoptionRemarks,
 ) {
-    let problems = [
-        find_foreign_start(machine, daemon),
-        find_foreign_user(machine, daemon),
-        find_foreign_data_directory(machine, daemon),
-    ];
+    let problems = match machine.source_build(daemon.program()) {
+        // Its move to the package replaces the unit, the file and the user.
+        Some(build) => vec![find_uncontrolled_unit(machine, build)],
+        None => vec![
+            find_foreign_start(machine, daemon),
+            find_foreign_user(machine, daemon),
+            find_foreign_data_directory(machine, daemon),
+        ],
+    };
     for (observation, advice) in problems.into_iter().flatten() {
         remarks.add_for_machine(RemarkSeverity::Blocker, machine, observation, advice);
     }
@@ -93,6 +98,26 @@ pub fn find_foreign_start(
     }
 }
 
+/// Describes the source-built master of a pair that another unit starts. It runs until the
+/// switchover, and that unit could then start it again.
+fn find_uncontrolled_unit(
+    machine: &UnmanagedMachine,
+    build: &SourceBuiltProgram,
+) -> Option<(String, String)> {
+    let unit = build.process.launcher.as_deref().filter(|unit| *unit != MASTER_UNIT)?;
+    roles::drbd_device_holding(machine, &build.process.directory)
+        .filter(|_| build.process.name == "mfsmaster")?;
+
+    let disable = shell_join(&["systemctl", "disable", "--now", unit]);
+    let start = shell_join(&[&build.path, "-c", &build.config_path, "start"]);
+    Some((
+        format!("{unit} starts mfsmaster, but mfsctl controls it through moosefs-master"),
+        format!(
+            "make the failover manager call the program itself, and run `{disable} && {start}`"
+        ),
+    ))
+}
+
 /// Describes a daemon that runs, or will run after its next start, as another user or group.
 fn find_foreign_user(
     machine: &UnmanagedMachine,
@@ -110,6 +135,13 @@ fn find_foreign_user(
         .or_else(|| Some(format!("{program} runs as {}; mfsctl needs {USER}", running?)))?;
 
     let data_directory = setting_value(&settings, "DATA_PATH").unwrap_or(DATA_DIR);
+    // A single master is retired, and needs its own directory only until then.
+    let is_single_master =
+        daemon == MooseFsDaemon::Master && roles::replicated_metadata_device(machine).is_none();
+    if is_single_master && data_directory.trim_end_matches('/') != DATA_DIR {
+        return None;
+    }
+
     let chown = ["chown", "-R", "-H", "mfs:mfs", data_directory];
 
     let advice = advise_offline_change(machine, program, "WORKING_", &shell_join(&chown));

@@ -345,6 +345,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "warm_standby": cluster.ha.warm_standby.as_str(),
         "group_commit": cluster.ha.group_commit.as_str(),
         "commits_to_memory": cluster.ha.durability == Durability::Memory,
+        "has_ip_map": !cluster.ipmap.is_empty(),
     });
 
     let content = template::render_template("mfs-ha.conf", CONFIG_TEMPLATE, context)?;

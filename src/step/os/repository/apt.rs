@@ -7,7 +7,7 @@ use super::{
 };
 use crate::fact::system::PackageFamily;
 use crate::inventory::layout::storage::{APT_KEY, APT_LIST, moosefs_mirror};
-use crate::inventory::model::{MooseFsSource, VersionLine};
+use crate::inventory::model::{MooseFsSource, PackageMirror, VersionLine};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::{HostAction, StepRefusal, StepView};
 
@@ -64,12 +64,7 @@ pub(super) fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>,
             } else {
                 String::new()
             };
-            let components = if mirror.suite.ends_with('/') {
-                String::new()
-            } else {
-                format!(" {}", mirror.components.join(" "))
-            };
-            format!("deb {signed}{} {}{components}\n", mirror.url, mirror.suite)
+            format!("deb {signed}{}\n", mirror_location(mirror))
         }
     };
 
@@ -107,6 +102,16 @@ pub(super) fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>,
     Ok(actions)
 }
 
+/// Returns a mirror's URL, suite and components, as a line of sources.list has them.
+pub(super) fn mirror_location(mirror: &PackageMirror) -> String {
+    let PackageMirror { url, suite, components, .. } = mirror;
+    if suite.ends_with('/') {
+        format!("{url} {suite}")
+    } else {
+        format!("{url} {suite} {}", components.join(" "))
+    }
+}
+
 /// Returns whether one of the host's own enabled lists already has the apt source in `line`, as it
 /// does after following MooseFS's instructions.
 ///
@@ -141,7 +146,7 @@ fn has_apt_source(view: &StepView, line: &str) -> bool {
 
 /// Returns the base URL of the official apt repository for this distribution and version line, or
 /// refuses if there is none.
-fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
+pub(super) fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
     let os = &view.facts.system.os;
     if view.cluster.moosefs.version == VersionLine::V2
         || !matches!(os.id.as_str(), "debian" | "ubuntu")

@@ -38,7 +38,6 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(WRITER_NODE, "seq 100000 >/mnt/mfs/old && sync /mnt/mfs/old");
         let active = active_master(w);
         let pid = w.sh(&active, "systemctl show -P MainPID moosefs-master");
-        ChaosRunner::new(w).wait_for_chunkserver_uptime();
         let client = RecorderRun::start_with_load(
             w,
             WRITER_NODE,

@@ -5,6 +5,9 @@
 set -eu
 interface=$(ip -o -4 addr show to 172.16.0.0/24 | awk '{ print $2; exit }')
 number=$(uname -n | tr -dc 0-9)
+user=mfs
+# shellcheck source=/dev/null
+[ ! -e /root/build.env ] || . /root/build.env
 
 # program PATH: installs standard input as a shell script.
 program() { { echo '#!/bin/sh' && cat; } >"$1" && chmod 755 "$1"; }
@@ -15,9 +18,10 @@ first_metadata() {
 	drbdadm primary mfs
 	"mkfs.$1" -q /dev/drbd0
 	mount /dev/drbd0 /data/drbd
-	install -d -o mfs -g mfs /data/drbd/mfs
-	printf 'MFSM NEW' | install -o mfs -g mfs -m 0644 /dev/stdin /data/drbd/mfs/metadata.mfs
+	install -d -o "$user" /data/drbd/mfs
+	printf 'MFSM NEW' | install -o "$user" -m 0644 /dev/stdin /data/drbd/mfs/metadata.mfs
 	mfsmaster start
+	sleep 2
 	mfsmaster stop
 	umount /data/drbd
 	drbdadm secondary mfs

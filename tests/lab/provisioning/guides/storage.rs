@@ -11,7 +11,7 @@ use super::cluster::{
 };
 use crate::LabScenario;
 use crate::harness::LabWorld;
-use crate::provisioning::convert::cluster::{mfsctl, serving_master};
+use crate::provisioning::convert::cluster::mfsctl;
 
 const REMAP_ADDRESSES: &str = r"printf '%s\n' 'REMAP_BITS = 24' 'REMAP_SOURCE_IP_CLASS = 172.16.7.0' \
   'REMAP_DESTINATION_IP_CLASS = 172.17.7.0' >>/etc/mfs/mfsmaster.cfg
@@ -60,11 +60,6 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("cluster_survives_a_power_cut_of_the_active_master", |w| {
         assert_survives_power_cut(w);
 
-        if w.variant == "readme" {
-            let plan = mfsctl(w, &["provision", "--dry-run"]);
-            plan.assert_output(&["`ipmap` has no effect until mfsmaster is reloaded"]);
-            w.sh(serving_master(w), "pkill -HUP -o -x mfsmaster && sleep 2");
-        }
         assert_client_uses_storage_network(w);
         assert_nothing_is_lost(w);
     }),

@@ -36,6 +36,7 @@ const ACTIVITY_CHECK_INTERVAL_SECS: u64 = 5;
 const REFUSAL_REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(10);
 const RESET_FAILED_TIMEOUT_SECS: u64 = 30;
+const RELOAD_TIMEOUT_SECS: u64 = 10;
 
 /// Starts mfsmaster, and waits until it listens and its chunkservers have registered. Clients are
 /// held back all that time.
@@ -133,6 +134,7 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), MetadataError> {
                 prepare_start_retry(context, &output.take_text())?;
                 start_master_unit(context)?;
             }
+            reload_if_required(context);
         }
     }
 
@@ -142,6 +144,16 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), MetadataError> {
     });
     context.log_promotion("mfsmaster listens");
     Ok(())
+}
+
+/// Makes a new mfsmaster apply the files that it reads only at a reload. A failure does not end the
+/// start, because serving without them is better than not serving.
+fn reload_if_required(context: &StepContext) {
+    if context.settings.reloads_after_start
+        && let Err(output) = master_unit::run_systemctl(context, RELOAD_TIMEOUT_SECS, &["reload"])
+    {
+        log_message(&format!("mfsipmap.cfg may not be in effect: systemctl reload: {output}"));
+    }
 }
 
 /// Reads the metadata file into the page cache in the background, so that a slow disk works while
