@@ -655,3 +655,35 @@ fn an_unreadable_source_does_not_block_the_installation() {
     );
     sandbox.assert_installs(PACKAGE, "beside it");
 }
+
+/// Runs the script that lists the offers of `source`, which it reads from standard input.
+fn list_offers(sandbox: &AptSandbox, source: &str) -> Output {
+    sandbox.write("offers.sh", include_str!("../playbooks/files/offered-versions.sh"));
+    sandbox.run_script(r#"echo "$1" | sh "$ROOM/offers.sh" apt-get"#, &[source])
+}
+
+#[test]
+fn the_offers_of_a_source_are_listed_without_setting_it_up() {
+    let sandbox = AptSandbox::new();
+    sandbox.publish_additional_version("3.0.118-1", "");
+    let line = fs::read_to_string(sandbox.path("sources.list")).unwrap();
+    let (_, source) = line.trim().split_once("] ").unwrap();
+
+    let offers = list_offers(&sandbox, source);
+
+    assert_eq!(String::from_utf8_lossy(&offers.stdout), "3.0.117-1\n3.0.118-1\n");
+    assert_eq!(fs::read_dir(sandbox.path("lists")).unwrap().count(), 0);
+}
+
+#[test]
+fn a_source_that_cannot_be_read_does_not_count_as_empty() {
+    let sandbox = AptSandbox::new();
+    let line = fs::read_to_string(sandbox.path("sources.list")).unwrap();
+    let source = line.trim().split_once("] ").unwrap().1.replace("://", "://user:s3cret@");
+
+    let offers = list_offers(&sandbox, &source.replace("./", "missing/"));
+
+    let message = String::from_utf8_lossy(&offers.stderr);
+    assert!(!offers.status.success() && message.contains("404"), "{message}");
+    assert!(!message.contains("s3cret"), "{message}");
+}

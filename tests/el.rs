@@ -114,6 +114,7 @@ impl SignedRpmRepositories {
 
         repositories.build_signed_package("newer", "moosefs-chunkserver", "3.0.118", "lab");
         repositories.build_signed_package("newer", "moosefs-chunkserver", "4.60.0", "lab");
+        repositories.build_signed_package("newer", "moosefs-client", "3.0.118", "lab");
         repositories.build_signed_package("strange", "moosefs-chunkserver", "3.0.97", "stranger");
         repositories.build_signed_package("strange", "xfsprogs", "5.0", "stranger");
         run_checked(
@@ -583,4 +584,21 @@ fn an_unreachable_mirror_is_reported_before_packages_are_installed() {
             && error.contains("mfsctl-moosefs"),
         "{error}"
     );
+}
+
+#[test]
+fn the_offers_of_a_mirror_are_listed_before_it_is_set_up() {
+    let list_offers = |repo: &str| {
+        let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror(repo));
+        host.refresh_facts();
+        let (node, facts) = (host.cluster.node(NODE).unwrap(), host.state[NODE].as_ref().unwrap());
+        let view = StepView::outside_plan(&host.cluster, node, facts, &host.state, &host.options);
+
+        let output = host.run_action(&step::os::repository::list_offers_action(&view).unwrap());
+        (output.status.success(), String::from_utf8(output.stdout).unwrap())
+    };
+
+    assert_eq!(list_offers("newer"), (true, "3.0.118-1.rhsystemd\n".to_owned()));
+    assert_eq!(list_offers("repo"), (true, String::new()));
+    assert_eq!(list_offers("missing"), (false, String::new()));
 }

@@ -4,7 +4,8 @@
 # usage: mfs-source-build.sh COMMAND ARGUMENT...
 #   pin PROGRAM CONFIG LINE...   keeps a copy of the program, and adds these settings to its file
 #   configure CONFIG NAME LINE...
-#                                copies that file to /etc/mfs/NAME.cfg, and adds these settings
+#                                copies that file to /etc/mfs/NAME.cfg, and adds these settings.
+#                                Standard input has its content, for a machine that lacks it
 #   adapt_unit FILE LINE...      writes a drop-in with these settings for a packaged unit
 #   supersede DIRECTORY...       after the installation: makes the packages' programs and units the
 #                                only ones, also for whatever calls those in these directories
@@ -51,7 +52,16 @@ pin() {
 configure() {
 	config=$1 packaged=/etc/mfs/$2.cfg
 	shift 2
-	{ path_is -f "$config" && ! file_matches "$packaged" -F 'ritten by mfsctl'; } || return 0
+	! file_matches "$packaged" -F 'ritten by mfsctl' || return 0
+
+	# A standby sees nothing of a build that is on the replicated volume.
+	if ! path_is -f "$config"; then
+		text=$(cat)
+		{ [ -n "$text" ] && ! path_is -e "$packaged"; } || return 0
+		{ mkdir -p /etc/mfs && prepare "$packaged" && printf '%s\n' "$text" >"$draft" && replace 0600 root:root; } ||
+			fail "$packaged cannot be written"
+		return
+	fi
 
 	# shellcheck disable=SC3013  # dash and bash have it
 	if path_is -e "$packaged" && [ ! "$packaged" -ef "$config" ] && ! file_matches "$packaged" -xF "$mark" &&

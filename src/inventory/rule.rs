@@ -345,8 +345,17 @@ pub fn validate_daemon_directory(text: &str) -> ValidationResult {
     )
 }
 
-/// Validates a directory for chunks.
+/// Validates a directory for chunks. A source build often keeps them below its prefix in
+/// `/usr/local`.
 pub fn validate_chunk_path(text: &str) -> ValidationResult {
+    const SHARED: [&str; 11] = [
+        "bin", "etc", "games", "include", "lib", "lib64", "libexec", "man", "sbin", "share", "src",
+    ];
+    let top = text.strip_prefix("/usr/local/").and_then(|rest| rest.split('/').next());
+    if top.is_some_and(|top| !SHARED.contains(&top)) && text != "/usr/local/var" {
+        return validate_chunk_directory(text);
+    }
+
     validate_dedicated_path!(validate_chunk_directory, text, "/mnt/mfs1")
 }
 
@@ -837,5 +846,17 @@ mod tests {
                 && validate_export_password("a#b").is_err()
         );
         assert!(validate_auth_code("a#b").is_err() && validate_auth_code("a,b").is_ok());
+    }
+
+    #[test]
+    fn chunks_may_be_below_the_prefix_of_a_source_build() {
+        for path in ["/usr/local/mfs/chunks", "/usr/local/var/mfs/data", "/usr/local/chunks"] {
+            assert_eq!(validate_chunk_path(path), Ok(()), "{path}");
+        }
+        for path in
+            ["/usr/local", "/usr/local/", "/usr/local/var", "/usr/local/lib/x", "/usr/chunks"]
+        {
+            assert!(validate_chunk_path(path).is_err(), "{path}");
+        }
     }
 }

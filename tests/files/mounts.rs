@@ -109,3 +109,27 @@ fn a_mount_of_the_trash_that_was_made_by_hand_is_discovered() {
         [format!("{dir}/nested "), format!("{dir}/flat mfsflattrash")]
     );
 }
+
+/// An adoption's comparison of the exports relies on this.
+#[test]
+fn restrictions_that_the_trash_inherits_from_defaults_have_no_effect() {
+    let exports = "* / rw,maproot=0:0\n\
+                   DEFAULTS rw,alldirs,mapall=5:5,disable=unlink:rename:move:readdir\n\
+                   * /shared\n\
+                   * .\n";
+    let sandbox = MooseFsSandbox::with_exports(exports, "rw, alldirs, maproot=0", true);
+    sandbox.run_shell(
+        "mkdir -m 700 private; mkdir -m 777 shared; echo text | tee private/{kept,purged} shared/file
+         rm private/*; cd ..; mkdir restricted meta
+         mfsmount restricted -H 172.31.0.47 -S /shared -o mfsnice=0 >&2
+         mfsmount meta -H 172.31.0.47 -o mfsnice=0,mfsmeta,mfsflattrash >&2",
+    );
+    assert!(!sandbox.try_run_shell("rm -f ../restricted/file").status.success());
+
+    sandbox.run_shell("cd ../meta/trash; mv ./*kept undel/; rm ./*purged; [ \"$(ls)\" = undel ]");
+
+    assert!(holds_eventually(|| sandbox
+        .try_run_shell("grep -x text private/kept")
+        .status
+        .success()));
+}

@@ -70,10 +70,18 @@ fn complete_inventory() -> Value {
     serde_yaml::from_str(COMPLETE_INVENTORY).unwrap()
 }
 
-/// Loads the complete inventory with `yaml` as the value at a JSON `pointer`. Asserts that no
-/// diagnostic shows a secret.
-fn load_with(pointer: &str, yaml: &str) -> LoadOutcome {
+/// Returns the complete inventory without what needs MooseFS 4.
+fn inventory_of_moosefs_3() -> Value {
     let mut document = complete_inventory();
+    document["moosefs"].as_object_mut().unwrap().remove("version");
+    document.as_object_mut().unwrap().remove("ipmap");
+    document
+}
+
+/// Loads the inventory `base` with `yaml` as the value at a JSON `pointer`. Asserts that no
+/// diagnostic shows a secret.
+fn load_with(base: &Value, pointer: &str, yaml: &str) -> LoadOutcome {
+    let mut document = base.clone();
     let (parent, key) = pointer.rsplit_once('/').unwrap();
     match document.pointer_mut(parent).unwrap() {
         Value::Array(items) => items[0] = json!(MARKER),
@@ -145,7 +153,7 @@ fn nested_section<'s>(
 /// Follows a suggestion about the value at `pointer`. `KEY: VALUE` replaces the enclosing key of
 /// that name, and a mapping replaces the enclosing list item. Returns `None` for advice about
 /// another key.
-fn follow(pointer: &str, suggestion: &str) -> Option<LoadOutcome> {
+fn follow(base: &Value, pointer: &str, suggestion: &str) -> Option<LoadOutcome> {
     let enclosing = |name: &str| {
         let end = format!("{pointer}/").rfind(&format!("/{name}/"))? + 1 + name.len();
         Some(&pointer[..end])
@@ -153,11 +161,11 @@ fn follow(pointer: &str, suggestion: &str) -> Option<LoadOutcome> {
 
     Some(match suggestion.split_once(": ") {
         _ if suggestion.starts_with('{') => {
-            load_with(enclosing("0").unwrap_or(pointer), suggestion)
+            load_with(base, enclosing("0").unwrap_or(pointer), suggestion)
         }
-        Some((key, value)) => load_with(enclosing(key)?, value),
-        None if suggestion.len() == 1 => load_with(pointer, &format!("'{suggestion}'")),
-        None => load_with(pointer, suggestion),
+        Some((key, value)) => load_with(base, enclosing(key)?, value),
+        None if suggestion.len() == 1 => load_with(base, pointer, &format!("'{suggestion}'")),
+        None => load_with(base, pointer, suggestion),
     })
 }
 
@@ -175,11 +183,21 @@ fn names_readings(diagnostic: &Diagnostic) -> bool {
 
 #[test]
 fn every_suggestion_for_every_key_is_accepted_and_keeps_the_meaning() {
+    assert_suggestions_work(&inventory_of_moosefs_3());
+}
+
+#[test]
+fn every_suggestion_is_also_accepted_with_moosefs_4() {
+    assert_suggestions_work(&complete_inventory());
+}
+
+fn assert_suggestions_work(base: &Value) {
+    let has_parent = |pointer: &String| base.pointer(pointer.rsplit_once('/').unwrap().0).is_some();
     let mut followed = BTreeSet::new();
     let mut failures = BTreeSet::new();
-    for pointer in all_keys() {
+    for pointer in all_keys().into_iter().filter(has_parent) {
         for typed in DOUBTFUL_QUANTITIES.into_iter().chain(OTHER_MISTAKES) {
-            let original = load_with(&pointer, typed);
+            let original = load_with(base, &pointer, typed);
             for diagnostic in &original.diagnostics {
                 let hint = diagnostic.hint.clone().unwrap_or_default();
                 if !followed.insert((pointer.clone(), hint.clone())) {
@@ -188,7 +206,7 @@ fn every_suggestion_for_every_key_is_accepted_and_keeps_the_meaning() {
 
                 let mut keeps_meaning = false;
                 for suggestion in suggestions_in(&hint) {
-                    let Some(outcome) = follow(&pointer, &suggestion) else { continue };
+                    let Some(outcome) = follow(base, &pointer, &suggestion) else { continue };
                     keeps_meaning |= meaning_of(&outcome) == meaning_of(&original);
                     if let Some(error) = outcome.diagnostics.iter().find(|found| !found.warning) {
                         failures.insert(format!("{pointer}: {hint} => {}", error.message));
@@ -208,6 +226,7 @@ fn every_suggestion_for_every_key_is_accepted_and_keeps_the_meaning() {
 
 #[test]
 fn the_suggestion_for_a_refused_value_means_the_same() {
+    let base = &inventory_of_moosefs_3();
     for (pointer, typed, equivalent) in [
         (
             "/clients/mounts/0",
@@ -232,17 +251,25 @@ fn the_suggestion_for_a_refused_value_means_the_same() {
         ("/jobs/backup/schedule", "dialy 3am", "daily 03:00"),
         ("/jobs/backup/schedule", "0 2 * * 6 /usr/bin/backup", "weekly sat 02:00"),
     ] {
-        let hint = load_with(pointer, typed).diagnostics.remove(0).hint.unwrap();
+        let hint = load_with(base, pointer, typed).diagnostics.remove(0).hint.unwrap();
         let [suggestion] = &suggestions_in(&hint)[..] else { panic!("{typed}: {hint}") };
 
-        let expected = load_with(pointer, equivalent).cluster.expect(equivalent);
-        assert_eq!(follow(pointer, suggestion).unwrap().cluster, Some(expected), "{typed}: {hint}");
+        let expected = load_with(base, pointer, equivalent).cluster.expect(equivalent);
+        assert_eq!(
+            follow(base, pointer, suggestion).unwrap().cluster,
+            Some(expected),
+            "{typed}: {hint}"
+        );
     }
 }
 
 #[test]
 fn a_line_that_yaml_has_split_at_its_commas_gets_no_partial_suggestion() {
     let line = "[mfsmount /mnt/site fuse ro,mfssubfolder=/web,mfspassword=s3cret 0 0]";
-    let hint = load_with("/clients/mounts", line).diagnostics.remove(0).hint.unwrap();
+    let hint = load_with(&inventory_of_moosefs_3(), "/clients/mounts", line)
+        .diagnostics
+        .remove(0)
+        .hint
+        .unwrap();
     assert!(hint.contains("put quotes around the whole line"), "{hint}");
 }

@@ -54,7 +54,11 @@ fn all_scripts_pass_shellcheck() {
                 &name,
                 &[read("examine.sh"), replace.clone(), read(&name)].concat(),
             ),
-            "mfs-old-master.sh" | "mfs-new-master.sh" | "mfs-remove-ha.sh" | "mfs-reformat.sh" => {
+            "mfs-old-master.sh"
+            | "mfs-new-master.sh"
+            | "mfs-remove-ha.sh"
+            | "mfs-reformat.sh"
+            | "mfs-source-build.sh" => {
                 let parts =
                     ["examine.sh", "replace.sh", "master-pids.sh", "single-master.sh", &name];
                 assert_script_is_clean(&name, &parts.map(read).concat())

@@ -43,12 +43,12 @@ pub enum SessionPhase {
 
 /// The ID and the phase of a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Session {
+pub struct SessionState {
     pub id: u64,
     pub phase: SessionPhase,
 }
 
-impl Session {
+impl SessionState {
     fn encode(self) -> u64 {
         self.id << PHASE_BITS | self.phase as u64
     }
@@ -106,18 +106,18 @@ impl SharedTail {
     /// The size of a file that holds a [`SharedTail`].
     pub const FILE_BYTES: u64 = TAIL_OFFSET + size_of::<Self>() as u64;
 
-    pub fn session(&self) -> Session {
-        Session::decode(self.session.load(SeqCst))
+    pub fn session(&self) -> SessionState {
+        SessionState::decode(self.session.load(SeqCst))
     }
 
     /// Replaces a closed session with `session`.
-    pub fn begin(&self, session: Session) {
+    pub fn begin(&self, session: SessionState) {
         self.session.store(session.encode(), SeqCst);
     }
 
     /// Moves the session `id` from one phase to another. Returns false if it is not in the first.
     pub fn advance(&self, id: u64, from: SessionPhase, to: SessionPhase) -> bool {
-        let [from, to] = [from, to].map(|phase| Session { id, phase }.encode());
+        let [from, to] = [from, to].map(|phase| SessionState { id, phase }.encode());
         self.session.compare_exchange(from, to, SeqCst, SeqCst).is_ok()
     }
 
@@ -135,7 +135,8 @@ impl SharedTail {
 
     /// Returns whether a change of the session `id` may be acknowledged at the uptime `now_ms`.
     pub fn is_running(&self, id: u64, now_ms: u64) -> bool {
-        self.session() == Session { id, phase: SessionPhase::Running } && self.is_allowed(now_ms)
+        self.session() == SessionState { id, phase: SessionPhase::Running }
+            && self.is_allowed(now_ms)
     }
 
     /// Returns the position before which all changes are on the volume.

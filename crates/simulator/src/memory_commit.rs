@@ -21,7 +21,7 @@ use failover_core::{MemoryCommitRole, Millis, TailBatch, TailChoice};
 pub use combinations::MemoryRisk;
 pub use mutants::DesignMutant;
 pub use tails::SavedTail;
-use tails::{Change, Tail};
+use tails::{ChangelogLine, MemoryTail};
 
 use crate::combinations::FaultCombination;
 use crate::random::SeededRng;
@@ -95,8 +95,8 @@ pub struct MemoryCommitNode {
     /// Whether this HA agent has been told that the machine is shutting down.
     is_shutting_down: bool,
 
-    sent_tail: Option<Tail>,
-    received_tail: Option<Tail>,
+    sent_tail: Option<MemoryTail>,
+    received_tail: Option<MemoryTail>,
     /// The uptime at which the system disk completes the current save of the tails.
     save_ends_at: Option<Millis>,
 
@@ -113,7 +113,7 @@ pub struct MemoryCommitNode {
 pub enum SessionMessage {
     Open,
     OpenAnswered { is_accepted: bool },
-    Batch(TailBatch, Change),
+    Batch(TailBatch, ChangelogLine),
     Confirmed { record: u32 },
     Disconnected,
 }

@@ -6,6 +6,7 @@ use moosefs::protocol::{MasterReport, ReleaseVersion};
 use super::config::{parse_daemon_settings, setting_value};
 use super::{RunningDaemon, UnmanagedMachine};
 use crate::fact::file::{FileAttributes, FileFact};
+use crate::inventory::secret::Secret;
 
 /// Each program that an adoption moves to a package, with that package.
 pub const PROGRAM_PACKAGES: [(&str, &str); 4] = [
@@ -31,6 +32,8 @@ pub struct SourceBuiltProgram {
     /// Where the program was installed.
     pub path: String,
     pub config_path: String,
+    /// The content of that file, with the implicit settings.
+    pub config: Secret,
     /// Whether it is a further chunkserver of its machine.
     pub is_instance: bool,
     /// The built-in defaults on which its configuration file relies, as lines for that file.
@@ -48,10 +51,13 @@ impl UnmanagedMachine {
         let chunkservers = self.chunkservers().into_iter().filter_map(|server| {
             self.describe_build(server.process?, server.config_path, server.instance.is_some())
         });
-        let builds = Vec::from_iter(of_one_process.chain(chunkservers));
+        let mut builds = Vec::from_iter(of_one_process.chain(chunkservers));
 
-        for build in builds.iter().filter(|build| !build.implicit_settings.is_empty()) {
-            self.append_to_file(&build.config_path, &build.implicit_settings.join("\n"));
+        for build in &mut builds {
+            if !build.implicit_settings.is_empty() {
+                self.append_to_file(&build.config_path, &build.implicit_settings.join("\n"));
+            }
+            build.config = Secret::new(self.file_text(&build.config_path));
         }
         self.source_builds = builds;
     }
@@ -100,6 +106,7 @@ impl UnmanagedMachine {
             path: format!("{}/{file}", directory.trim_end_matches(KEPT_PROGRAMS_DIR)),
             implicit_settings: self.find_implicit_settings(process, &config_path),
             config_path,
+            config: Secret::new(""),
             is_instance,
         })
     }

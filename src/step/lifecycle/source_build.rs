@@ -9,6 +9,7 @@ use node_files::operations::DATA_PATH_DROP_IN;
 
 use crate::fact::ha_agent::master_client_port;
 use crate::fact::release::upstream_version;
+use crate::fact::unescape_bytes;
 use crate::fact::unmanaged::source_build::{PROGRAM_PACKAGES, SourceBuiltProgram};
 use crate::inventory::layout::chunkserver::{ChunkserverFiles, PACKAGE_ACCOUNT};
 use crate::inventory::layout::moosefs::{DATA_DIR, METALOGGER_DROP_IN};
@@ -141,13 +142,14 @@ fn configuration_actions(program: &SourceBuiltProgram) -> Vec<HostAction> {
     };
 
     let title = format!("continue {config_path} as /etc/mfs/{name}.cfg");
-    actions.push(script_action(title, &["configure", config_path, name], &settings));
+    let configure = script_action(title, &["configure", config_path, name], &settings);
+    actions.push(configure.with_stdin(unescape_bytes(program.config.expose())));
 
     // The adoption later replaces or overrides these drop-ins.
     let drop_in = match name {
         "mfsmaster" => DATA_PATH_DROP_IN.to_owned(),
         "mfsmetalogger" => METALOGGER_DROP_IN.to_owned(),
-        "mfschunkserver" => ChunkserverFiles { instance: None }.unit_file(),
+        "mfschunkserver" => ChunkserverFiles::DEFAULT.unit_file(),
         _ => return actions,
     };
     if !unit_settings.is_empty() {

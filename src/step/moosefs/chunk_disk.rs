@@ -8,12 +8,12 @@
 //! cannot use the directory, and starts with the other disks. [`chunk_mounts`] does the same for
 //! file systems that mfsctl does not mount.
 
-use crate::fact::ha_agent::master_client_port;
-use crate::fact::{HostFacts, capability, node_program};
-use crate::inventory::disk_line::DiskLine;
+mod dropped;
+
+use self::dropped::dropped_disk_guards;
+use crate::fact::{HostFacts, capability};
 use crate::inventory::layout::SIGNATURE;
-use crate::inventory::layout::chunkserver::{Chunkserver, ChunkserverFiles};
-use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{ChunkDisk, Node};
 use crate::step::config::fstab::{self, is_mounted_at_boot, is_same_mount_point};
@@ -24,14 +24,11 @@ use crate::step::moosefs::{
     auth_code, chunk_mounts, chunkserver, departure, identity, instances, sync_writes,
 };
 use crate::step::storage::filesystem;
-use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 /// How /etc/fstab names Azure's temporary disk, which cloud-init mounts at /mnt
 /// (cloudinit/sources/DataSourceAzure.py).
 const AZURE_TEMPORARY_DISK: &str = "/dev/disk/cloud/azure_resource";
-/// Fails if one of the directories holds chunks or cannot be searched. A directory that does not
-/// exist passes. Arguments: the node's name, then the directories.
-const CHECK_NO_CHUNKS: &str = include_str!("chunk_disk/check-no-chunks.sh").trim_ascii_end();
 
 /// Fails if the fstab `$2` lists an unmounted file system for the directory `$1` or one of its
 /// parents. After a boot without that file system the chunkserver would start again on the system
@@ -89,78 +86,6 @@ fn plan_chunk_disks(view: &StepView) -> StepOutcome {
         planned.map(|actions| drop_guards.into_iter().chain(retirements).chain(actions)),
         format!("{}: ready", paths.join(", ")),
     )
-}
-
-/// Returns guard-only actions that stop the run if a directory that is in `mfshdd.cfg` but no
-/// longer in the inventory still holds needed chunks.
-///
-/// Without its line, all its chunks would disappear at the next reload
-/// (mfschunkserver/hddspacemgr.c, `hdd_folders_reinit`). A directory that is marked `*` for removal
-/// keeps surplus copies. The master can confirm that they are surplus only while the chunkserver is
-/// connected and has read that mark.
-fn dropped_disk_guards(view: &StepView) -> Vec<HostAction> {
-    let mut used = Vec::<&str>::new();
-    let mut marked = Vec::<&str>::new();
-    for server in view.node.chunkservers() {
-        let is_listed =
-            |path: &str| server.disks().any(|disk| is_same_mount_point(&disk.path, path));
-        let text = view.facts.files.content(&server.files().disk_list()).unwrap_or_default();
-        let master_knows_state = auth_code::count_connected_chunkservers(view, view.node)
-            >= view.node.chunkservers().count()
-            && !auth_code::unread_config_markers(server)
-                .iter()
-                .any(|marker| view.pending_markers.contains(marker));
-
-        for line in text.lines().filter_map(DiskLine::parse).filter(|line| !is_listed(line.path)) {
-            let is_emptied = master_knows_state && line.marks.is_for_removal;
-            let paths = if is_emptied { &mut marked } else { &mut used };
-            paths.push(line.path);
-        }
-    }
-    used.extend(disks_of_dropped_chunkservers(view));
-
-    let node = view.node.name.as_str();
-    let master = view.cluster.vip.name.as_str();
-    let port = master_client_port(view.cluster).to_string();
-    let no_chunks = script_command(CHECK_NO_CHUNKS, &[&[node][..], &used].concat());
-    let emptied = node_program::node_program_call(
-        ["chunks", "emptied", master, &port, node].into_iter().chain(marked.iter().copied()),
-    );
-    let guard_action = |(paths, condition, argv): (Vec<&str>, &str, Vec<String>)| {
-        let all = paths.join(", ");
-        let action = HostAction::run(
-            format!("stop using {all}, which the inventory does not list"),
-            ["true"],
-        )
-        .with_impact(ActionImpact::Interrupts);
-        (!paths.is_empty()).then(|| action.require(format!("{all} {condition}"), argv))
-    };
-    [(used, "has no chunks", no_chunks), (marked, "is not needed any more", emptied)]
-        .into_iter()
-        .filter_map(guard_action)
-        .collect()
-}
-
-/// Returns the directories of the chunkservers that the node has but the inventory does not list,
-/// except those that `disk remove` has emptied.
-fn disks_of_dropped_chunkservers<'a>(view: &StepView<'a>) -> Vec<&'a str> {
-    let facts = view.facts;
-    let dropped = instances::unwanted_chunkservers(facts, view.node);
-    let mut paths = Vec::new();
-
-    if dropped.contains(&ChunkserverFiles::DEFAULT) {
-        let text = facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default();
-        paths.extend(text.lines().filter_map(DiskLine::parse).map(|line| line.path));
-    }
-    for (_, disks) in
-        instances::recorded_instances(facts).filter(|(files, _)| dropped.contains(files))
-    {
-        paths.extend(disks);
-    }
-
-    let departures = departure::recorded_departures(facts);
-    paths.retain(|path| departures.stage(Some(path)) != Some(departure::DepartureStage::Left));
-    paths
 }
 
 /// Refuses to change the user of a running chunkserver, which would lose access to its chunks.
@@ -478,6 +403,7 @@ fn set_owner_action(view: &StepView, server: Chunkserver, disk: &ChunkDisk) -> O
 mod tests {
     use super::*;
     use crate::fact::moosefs::ChunkDirFacts;
+    use crate::inventory::layout::moosefs as moosefs_layout;
     use crate::step::testing::{
         StepFixture, expect_refusal, planned_actions, render_outcome, run_locally,
     };

@@ -6,7 +6,7 @@ use failover_core::{
     NodeObservation, TailBatch, TailChoice,
 };
 
-use super::tails::Change;
+use super::tails::ChangelogLine;
 use super::{SavedTail, SessionId};
 use crate::limitations::Limitation;
 use crate::records::RecordSet;
@@ -191,7 +191,7 @@ impl Simulation {
     }
 
     /// Checks that the changes which a start appends continue the changelog on the volume.
-    pub(super) fn check_appended_changes(&mut self, node: usize, changes: &[Change]) {
+    pub(super) fn check_appended_changes(&mut self, node: usize, changes: &[ChangelogLine]) {
         let last = self.volume_records(node).last();
         let has_diverged = changes.first().is_some_and(|first| u64::from(first.previous) != last);
         self.forbid(node, has_diverged, "appends a tail that does not continue the changelog");

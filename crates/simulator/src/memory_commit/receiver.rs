@@ -3,7 +3,7 @@
 
 use failover_core::{TailBatch, TailWindow};
 
-use super::tails::{Change, SessionPhase, TAIL_CAPACITY, Tail};
+use super::tails::{ChangelogLine, MemoryTail, SessionPhase, TAIL_CAPACITY};
 use super::{DesignMutant, SessionId, SessionMessage};
 use crate::Simulation;
 
@@ -27,8 +27,12 @@ impl Simulation {
 
         let is_accepted = now < master.memory.may_confirm_until;
         if is_accepted {
-            master.memory.received_tail =
-                Some(Tail { session, phase: SessionPhase::Running, end: 0, changes: Vec::new() });
+            master.memory.received_tail = Some(MemoryTail {
+                session,
+                phase: SessionPhase::Running,
+                end: 0,
+                changes: Vec::new(),
+            });
         }
         self.send_session_message(node, session, SessionMessage::OpenAnswered { is_accepted });
     }
@@ -39,7 +43,7 @@ impl Simulation {
         node: usize,
         session: SessionId,
         batch: TailBatch,
-        change: Change,
+        change: ChangelogLine,
     ) {
         if !self.nodes[node].is_agent_working() || !self.is_confirming(node) {
             return;
@@ -79,7 +83,7 @@ impl Simulation {
     /// Seals the received session once the permission to confirm has expired.
     pub(super) fn end_expired_reception(&mut self, node: usize) {
         if self.nodes[node].is_agent_working() && !self.is_confirming(node) {
-            self.nodes[node].memory.received_tail.as_mut().map(Tail::seal);
+            self.nodes[node].memory.received_tail.as_mut().map(MemoryTail::seal);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use failover_core::{Millis, TailChoice, TailSearch, choose_tail, first_missing_change};
 
-use super::tails::Change;
+use super::tails::ChangelogLine;
 use super::volume::WriteContent;
 use super::{DesignMutant, SessionId};
 use crate::{MACHINE_NAMES, Simulation, log_timeline};
@@ -137,7 +137,12 @@ impl Simulation {
     /// Appends the changes of `tail` that the volume lacks. If the tail is lost or does not
     /// continue the volume, one new record stands for the reserved IDs, which cost a load of the
     /// metadata.
-    fn complete_changelog(&mut self, node: usize, choice: TailChoice, tail: Option<Vec<Change>>) {
+    fn complete_changelog(
+        &mut self,
+        node: usize,
+        choice: TailChoice,
+        tail: Option<Vec<ChangelogLine>>,
+    ) {
         let missing = tail.and_then(|tail| self.find_missing_changes(node, tail));
         self.memory_commit.recoveries.push((choice, missing.as_ref().map_or(0, Vec::len)));
 
@@ -157,7 +162,11 @@ impl Simulation {
     }
 
     /// Returns the end of `tail` that the volume lacks, or `None` if the core refuses the tail.
-    fn find_missing_changes(&self, node: usize, mut tail: Vec<Change>) -> Option<Vec<Change>> {
+    fn find_missing_changes(
+        &self,
+        node: usize,
+        mut tail: Vec<ChangelogLine>,
+    ) -> Option<Vec<ChangelogLine>> {
         // The ID of a change is its index in the changelog. The tail begins after its predecessor,
         // and so beyond the end of a changelog that lacks that.
         let changelog = self.volume_records(node).to_vec();
@@ -167,7 +176,8 @@ impl Simulation {
             previous => changelog.binary_search(&previous).unwrap_or(next_id) + 1,
         };
 
-        let differs = |id: u64, change: &Change| changelog.get(id as usize) != Some(&change.record);
+        let differs =
+            |id: u64, change: &ChangelogLine| changelog.get(id as usize) != Some(&change.record);
         let first_missing = first_missing_change(&tail, first_id as u64, next_id as u64, differs);
         let ignores_history = self.memory_commit.has_mutant(DesignMutant::AppliesDivergedTail);
         Some(tail.split_off(first_missing.or(ignores_history.then_some(0))?))

@@ -3,7 +3,7 @@
 
 use failover_core::{Millis, TailBatch};
 
-use super::tails::{Change, SessionPhase, TAIL_CAPACITY, Tail};
+use super::tails::{ChangelogLine, MemoryTail, SessionPhase, TAIL_CAPACITY};
 use super::{SessionId, SessionMessage};
 use crate::{MACHINE_NAMES, Simulation, log_timeline, probabilities};
 
@@ -56,7 +56,7 @@ impl Simulation {
 
     fn may_extend_tail(&self, node: usize) -> bool {
         let memory = &self.nodes[node].memory;
-        let has_space = |tail: &Tail| (tail.changes.len() as u64) < TAIL_CAPACITY;
+        let has_space = |tail: &MemoryTail| (tail.changes.len() as u64) < TAIL_CAPACITY;
 
         self.is_sending(node)
             && memory.sent_tail.as_ref().is_some_and(has_space)
@@ -71,7 +71,8 @@ impl Simulation {
         let Some(tail) = &mut master.memory.sent_tail else { return };
 
         let position = tail.end + u64::from(skips_position);
-        let change = Change { record, previous: master.run.records.last().copied().unwrap_or(0) };
+        let change =
+            ChangelogLine { record, previous: master.run.records.last().copied().unwrap_or(0) };
         let batch = TailBatch { flushed: tail.window().start, position, length: 1 };
 
         tail.changes.push(change);

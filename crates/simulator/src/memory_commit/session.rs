@@ -3,7 +3,7 @@
 
 use failover_core::Millis;
 
-use super::tails::{SessionPhase, Tail};
+use super::tails::{MemoryTail, SessionPhase};
 use super::volume::WriteContent;
 use super::{DesignMutant, SessionId, SessionMessage};
 use crate::{MACHINE_NAMES, Simulation, log_timeline};
@@ -107,7 +107,7 @@ impl Simulation {
             SessionPhase::Preparing
         };
         let end = memory.sent_tail.as_ref().map_or(0, |tail| tail.end);
-        memory.sent_tail = Some(Tail { session, phase, end, changes: Vec::new() });
+        memory.sent_tail = Some(MemoryTail { session, phase, end, changes: Vec::new() });
         memory.runner.has_open_session = true;
         memory.runner.stage = SessionStage::Marking(session);
     }

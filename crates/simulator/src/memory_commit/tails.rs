@@ -1,4 +1,4 @@
-//! The tails that a master has, in memory and on its system disk. The main type is [`Tail`].
+//! The tails that a master has, in memory and on its system disk. The main type is [`MemoryTail`].
 
 use failover_core::TailWindow;
 
@@ -12,7 +12,7 @@ const SAVED_TAILS: usize = 8;
 
 /// One line of the changelog.
 #[derive(Clone, Copy, Debug)]
-pub struct Change {
+pub struct ChangelogLine {
     pub record: u32,
     /// The record before it in the changelog, or 0. It stands for the ID of the change.
     pub previous: u32,
@@ -30,22 +30,22 @@ pub enum SessionPhase {
 }
 
 /// The changes of a session that a master keeps in `/run`.
-pub struct Tail {
+pub struct MemoryTail {
     pub session: SessionId,
     pub phase: SessionPhase,
     /// The position after the last change.
     pub end: u64,
-    pub changes: Vec<Change>,
+    pub changes: Vec<ChangelogLine>,
 }
 
 /// A tail on the system disk.
 #[derive(Clone)]
 pub struct SavedTail {
     pub(super) session: SessionId,
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<ChangelogLine>,
 }
 
-impl Tail {
+impl MemoryTail {
     pub fn window(&self) -> TailWindow {
         TailWindow { start: self.end - self.changes.len() as u64, end: self.end }
     }
@@ -69,7 +69,7 @@ impl Simulation {
         memory.may_send_until = 0;
         if !self.memory_commit.has_mutant(DesignMutant::AgentDoesNotSeal) {
             memory.may_confirm_until = 0;
-            memory.received_tail.as_mut().map(Tail::seal);
+            memory.received_tail.as_mut().map(MemoryTail::seal);
         }
     }
 
@@ -108,7 +108,11 @@ impl Simulation {
     }
 
     /// Seals `session` on a master, and returns its tail. `None` means that this master has none.
-    pub(super) fn find_tail(&mut self, node: usize, session: SessionId) -> Option<Vec<Change>> {
+    pub(super) fn find_tail(
+        &mut self,
+        node: usize,
+        session: SessionId,
+    ) -> Option<Vec<ChangelogLine>> {
         let master = &mut self.nodes[node];
         let mut tails = master.memory.sent_tail.iter_mut().chain(&mut master.memory.received_tail);
         if let Some(tail) = tails.find(|tail| tail.session == session) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use failover_core::{TailBatch, TailWindow};
 use group_commit::tail::{
-    BATCH_HEADER_BYTES, CONFIRMATION, MAX_CONFIRMED_BYTES, Session, SessionPhase, SharedTail,
+    BATCH_HEADER_BYTES, CONFIRMATION, MAX_CONFIRMED_BYTES, SessionPhase, SessionState, SharedTail,
     TAIL_CAPACITY, TailField,
 };
 use node_files::ha;
@@ -66,7 +66,7 @@ impl TailReceiver {
         let tail = ControlFile::create(&path, false)?.map_tail()?;
         let tail = tail.ok_or(io::ErrorKind::StorageFull)?;
         tail.set(TailField::AllowedUntil, allowed_until);
-        tail.begin(Session { id: id.0, phase: SessionPhase::Offered });
+        tail.begin(SessionState { id: id.0, phase: SessionPhase::Offered });
         Ok(())
     }
 }

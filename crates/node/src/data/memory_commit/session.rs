@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use group_commit::MappedTail;
 use group_commit::control::FLUSHED_LENGTH_ATTRIBUTE;
-use group_commit::tail::{Session, SessionPhase, TAIL_CAPACITY, TailField};
+use group_commit::tail::{SessionPhase, SessionState, TAIL_CAPACITY, TailField};
 use node_files::ha;
 use rustix::fs::{XattrFlags, fsetxattr};
 use rustix::process::{Pid, Signal, kill_process};
@@ -137,7 +137,7 @@ impl<'a> SessionRunner<'a> {
         self.tail.set(TailField::PeerPort, settings.witness_port.into());
         self.tail.set_greeting(tail::stream_greeting(settings, id).as_bytes());
 
-        self.tail.begin(Session { id: id.0, phase: SessionPhase::Preparing });
+        self.tail.begin(SessionState { id: id.0, phase: SessionPhase::Preparing });
         files::write_durably(&self.marker_path(), &id.to_string())?;
         self.tail.advance(id.0, SessionPhase::Preparing, SessionPhase::Offered);
         Ok(())
@@ -208,7 +208,7 @@ impl<'a> SessionRunner<'a> {
 
     /// Seals the session, flushes its tail, and removes it from the volume.
     fn close(&self) -> io::Result<()> {
-        let Session { id, phase } = self.tail.session();
+        let SessionState { id, phase } = self.tail.session();
         if phase == SessionPhase::Closed {
             return Ok(());
         }
