@@ -5,7 +5,7 @@
 # $1 lists each data directory with the mount point that it belongs on.
 [ -e "$1" ] || exit 0
 
-is_mounted() { grep -qF " $1 " /proc/mounts; }
+is_mounted() { grep -qF " $(printf '%s\n' "$1" | sed 's/ /\\040/g') " /proc/mounts; }
 
 # Succeeds if the working directory only stands in for the data directory, which belongs on the
 # mount point $1.
@@ -20,7 +20,9 @@ is_stand_in() {
 }
 
 is_mounted /proc || { echo "cannot read /proc/mounts" >&2; exit 1; }
-while read -r directory mount; do
+while read -r line; do
+  # Both paths may contain spaces, but only the second one begins with a slash after a space.
+  directory=${line%% /*} mount=/${line#* /}
   case $directory in /*) ;; *) continue ;; esac
   [ "$directory" = "$mount" ] && is_mounted "$mount" && continue
   # Work on `.`, so that a file system that gets mounted here meanwhile is not changed.

@@ -290,6 +290,16 @@ fn has_active_line(text: &str, predicate: impl Fn(&str) -> bool) -> bool {
     text.lines().map(str::trim).any(|line| !line.starts_with('#') && predicate(line))
 }
 
+/// Returns whether a line of shell runs `script`. UCARP's scripts do not count, because they end
+/// with UCARP.
+fn calls_script(line: &str, script: &str) -> bool {
+    let is_ucarp = |word: &str| word.rsplit('/').next() == Some(FailoverManager::Ucarp.process());
+    line.split([';', '&', '|']).any(|command| {
+        let before = command.split_once(script).map(|(before, _)| before);
+        before.is_some_and(|before| !before.split_whitespace().any(is_ucarp))
+    })
+}
+
 /// Returns whether a line of shell starts mfsmaster or promotes a DRBD resource to Primary.
 fn starts_master_or_promotes(line: &str) -> bool {
     // Options come first: `mfsmaster -c FILE start`.
@@ -344,11 +354,12 @@ pub fn find_boot_and_cron_conflicts(
     let startup_dirs = ["/etc/rc", "/etc/cron", "/var/spool/cron/"];
     let files = || machine.files.iter().map(|(path, _)| path);
     for path in files().filter(|path| startup_dirs.iter().any(|at| path.starts_with(at))) {
+        let commands = machine.file_text(path).replace("\\\n", " ");
         let calls = |script: &&String| {
             let is_script = machine.file_text(script).starts_with("#!") || script.ends_with(".sh");
             *script != path
                 && is_script
-                && has_active_line(machine.file_text(path), |line| line.contains(script.as_str()))
+                && has_active_line(&commands, |line| calls_script(line, script))
         };
         let scripts =
             files().filter(calls).map(|script| (format!("{path} calls {script}, which"), script));

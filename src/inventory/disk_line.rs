@@ -116,7 +116,7 @@ impl fmt::Display for DiskLine<'_> {
 }
 
 /// Returns whether a word is `=`, or a number with an optional `=`, sign and unit.
-fn has_limit_syntax(word: &str) -> bool {
+pub fn has_limit_syntax(word: &str) -> bool {
     let signed = word.strip_prefix('=').unwrap_or(word);
     let amount = signed.strip_prefix('-').unwrap_or(signed);
     let number = amount.trim_end_matches(|c: char| "kKMGTPEiB%".contains(c));

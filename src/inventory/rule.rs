@@ -4,6 +4,7 @@
 //! Names, paths and secrets end up in configuration files, fstab lines and device paths, whose
 //! formats cannot quote everything.
 
+use super::disk_line::has_limit_syntax;
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
@@ -271,13 +272,20 @@ fn validate_mount_point(text: &str) -> ValidationResult {
     )
 }
 
-/// Validates a directory for chunks, apart from its place in the system. It needs no quoting in a
-/// command or in /proc/mounts.
+/// Validates a directory for chunks, apart from its place in the system. Of its characters, only a
+/// space needs quoting in a command or in /proc/mounts.
 fn validate_chunk_directory(text: &str) -> ValidationResult {
+    let has_padded_name = text.split('/').any(|name| name != name.trim_matches(' '));
     require_valid(
-        is_normalized_path(text) && is_word_or(text, "/._-+@=:~"),
-        "use an absolute path of letters, digits and `. _ - + @ = : ~`, without `..`, `//` or a \
-         final `/`",
+        is_normalized_path(text) && is_word_or(text, "/._-+@=:~ ") && !has_padded_name,
+        "use an absolute path of letters, digits, spaces and `. _ - + @ = : ~`, without `..`, `//` \
+         or a final `/`",
+    )?;
+
+    let last_name = text.rsplit('/').next().unwrap_or_default();
+    require_valid(
+        !last_name.split(' ').skip(1).any(has_limit_syntax),
+        "a chunkserver takes a number after a space for a limit: use a path without one",
     )
 }
 
@@ -782,7 +790,10 @@ mod tests {
             [validate_chunk_path, validate_mount_path, validate_mount_folder, validate_export_path];
 
         for (path, expected) in [
-            ("/a b", [false, true, true, false]),
+            ("/a b", [true, true, true, false]),
+            ("/disk 1/chunks", [true, true, true, false]),
+            ("/disk 1", [false, true, true, false]),
+            ("/a /b", [false, true, true, false]),
             ("/a ", [false, false, false, false]),
             ("/R&D(1);'#*", [false, false, true, true]),
             ("/a，/b", [false, false, true, true]),

@@ -61,9 +61,19 @@ pub fn plan_package_moves(
 
     let options = RunOptions { package_moves: moves.clone(), ..RunOptions::default() };
     let scope = PlanScope::for_hosts(moves.keys().cloned(), &[]);
-    let job = PlaybookJob::new("source-builds", cluster, scope, options, state.clone())?;
+    let mut job = PlaybookJob::new("source-builds", cluster, scope, options, state.clone())?;
     change::ensure_no_refused_or_unknown_hosts(operation, &[&job.plan])?;
+    job.plan.notes = describe_releases(&moves);
     Ok(SourceBuildPlan { moves, installation: Some(job.plan) })
+}
+
+/// Returns one sentence for each change of release, with its nodes.
+fn describe_releases(moves: &PackageMoves) -> Vec<String> {
+    let mut nodes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (name, package_move) in moves {
+        nodes.entry(package_move.describe_release()).or_default().push(name);
+    }
+    nodes.into_iter().map(|(release, names)| format!("{}: {release}", names.join(", "))).collect()
 }
 
 /// Returns the nodes with source builds, without their versions. The standby of a pair runs no

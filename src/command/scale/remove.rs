@@ -10,6 +10,8 @@ mod finish;
 
 use serde_json::json;
 
+use remote::shell::shell_quote;
+
 use super::{ScaleRequest, find_requested_node, print_scale_result, unregister};
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
@@ -286,7 +288,11 @@ impl<'a> NodeRemoval<'a> {
     fn cancel_hint(&self) -> String {
         match self.request.disk {
             Some(path) => {
-                format!("to cancel the removal: mfsctl disk add {} {path}", self.node.name)
+                format!(
+                    "to cancel the removal: mfsctl disk add {} {}",
+                    self.node.name,
+                    shell_quote(path)
+                )
             }
             None => format!("to cancel the removal: mfsctl node add {}", self.node.name),
         }

@@ -4,6 +4,8 @@
 use ::moosefs::protocol::ChunkserverDisk;
 use jobs::problems::{self, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT};
 
+use remote::shell::shell_quote;
+
 use super::super::catalogue::moosefs;
 use super::super::local::configured_disk_paths;
 use super::super::{CLUSTER, ChunkserverView, ClusterReport, Findings, NodeView};
@@ -82,7 +84,7 @@ fn check_disk_state(
         findings.add(&moosefs::DISK_BUSY, &node.name, message, ALL_DISKS_OK);
     } else if let Some((_, others)) = slow.filter(|(slow, _)| std::ptr::eq(*slow, disk)) {
         let average = disk.earlier_reads.average_ms();
-        let path = disk.path.trim_end_matches('/');
+        let path = shell_quote(disk.path.trim_end_matches('/'));
         let message = format!(
             "a read from disk {path} takes {average} ms on average, from every other disk {others} \
              ms or less"
@@ -126,7 +128,9 @@ fn unfinished_removal_fix(
 ) -> String {
     let (what, which) = match disks.iter().all(|disk| disk.marked_for_removal) {
         true => ("node", node.name.clone()),
-        false => ("disk", format!("{} {}", node.name, disk.path.trim_end_matches('/'))),
+        false => {
+            ("disk", format!("{} {}", node.name, shell_quote(disk.path.trim_end_matches('/'))))
+        }
     };
     format!(
         "`mfsctl {what} remove {which}` finishes its removal; `mfsctl {what} add {which}` cancels \

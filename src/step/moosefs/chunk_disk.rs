@@ -10,6 +10,8 @@
 
 mod dropped;
 
+use remote::shell::shell_quote;
+
 use self::dropped::dropped_disk_guards;
 use crate::fact::{HostFacts, capability};
 use crate::inventory::layout::SIGNATURE;
@@ -187,9 +189,10 @@ fn check_file_system_not_missing(view: &StepView, path: &str) -> Result<(), Step
         found,
         fix: format!(
             "mount it, or a new disk in its place, then run this again and `mfsctl restart \
-             {name}`; if the disk is dead and is not replaced: `mfsctl disk remove {name} {path}`; \
+             {name}`; if the disk is dead and is not replaced: `mfsctl disk remove {name} {quoted}`; \
              to store chunks on the file system at {current} instead: `mfsctl provision \
-             --overwrite {name}:{path}`"
+             --overwrite {name}:{quoted}`",
+            quoted = shell_quote(path)
         ),
     })
 }
@@ -255,10 +258,11 @@ fn check_data_directory(
         // underneath the mount.
         let mount = if view.facts.units.get(&server.unit()).is_active() {
             format!(
-                "run `mfsctl stop {name}`, then `mount {path}` there, then `mfsctl start {name}`"
+                "run `mfsctl stop {name}`, then `mount {quoted}` there, then `mfsctl start {name}`",
+                quoted = shell_quote(path)
             )
         } else {
-            format!("run `mount {path}` on the node, then run this command again")
+            format!("run `mount {}` on the node, then run this command again", shell_quote(path))
         };
 
         return Err(StepRefusal {
@@ -267,8 +271,9 @@ fn check_data_directory(
                  offline"
             ),
             fix: format!(
-                "{mount}; if the disk is dead: `mfsctl disk remove {name} {path}`; or delete that \
-                 line if it is outdated"
+                "{mount}; if the disk is dead: `mfsctl disk remove {name} {quoted}`; or delete that \
+                 line if it is outdated",
+                quoted = shell_quote(path)
             ),
         });
     }
@@ -315,7 +320,10 @@ fn check_data_directory(
                 "{} has chunks, but belongs to {}, not to {user}",
                 disk.path, directory.owner
             ),
-            fix: format!("if they belong to this cluster: `chown -R {user}:{group} {}`", disk.path),
+            fix: format!(
+                "if they belong to this cluster: `chown -R {user}:{group} {}`",
+                shell_quote(&disk.path)
+            ),
         });
     }
     Ok(())

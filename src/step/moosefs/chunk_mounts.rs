@@ -28,10 +28,16 @@ pub fn parse_hdd_line_path(line: &str) -> Option<&str> {
     DiskLine::parse(line).map(|line| line.path)
 }
 
+/// Parses `DIRECTORY MOUNT_POINT`. No name in a data directory ends with a space, so the mount point
+/// begins at the first slash after one.
+fn parse_entry(line: &str) -> Option<(&str, &str)> {
+    let end = line.find(" /")?;
+    Some((&line[..end], &line[end + 1..]))
+}
+
 /// Returns the mount point that the node has recorded for a data directory.
 pub fn recorded_mount<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
-    let mut entries =
-        facts.files.content(CHUNK_MOUNTS)?.lines().filter_map(|line| line.split_once(' '));
+    let mut entries = facts.files.content(CHUNK_MOUNTS)?.lines().filter_map(parse_entry);
     entries.find(|(directory, _)| is_same_mount_point(directory, path)).map(|(_, mount)| mount)
 }
 

@@ -88,14 +88,13 @@ pub fn unit_settings_for_paths<'a>(
     data_dir: &'a str,
     other_paths: impl IntoIterator<Item = &'a str>,
 ) -> Vec<String> {
-    let quote_specifiers = |path: &str| path.replace('%', "%%");
     let pid_file = (data_dir != moosefs_layout::DATA_DIR)
-        .then(|| format!("PIDFile={}/.{program}.lock", quote_specifiers(data_dir)));
+        .then(|| format!("PIDFile={data_dir}/.{program}.lock"));
 
     let is_protected =
         |path: &&str| ["/usr/", "/etc/", "/boot/"].iter().any(|top| path.starts_with(top));
     let protected = std::iter::once(data_dir).chain(other_paths).filter(is_protected);
-    let writable = protected.map(|path| format!("ReadWritePaths=-{}", quote_specifiers(path)));
+    let writable = protected.map(|path| format!("ReadWritePaths=\"-{path}\""));
     pid_file.into_iter().chain(writable).collect()
 }
 

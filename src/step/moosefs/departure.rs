@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use node_files::PREVIOUS_SUFFIX;
 
+use remote::shell::shell_quote;
+
 use crate::fact::HostFacts;
 use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::layout::moosefs::{self as moosefs_layout, LEAVING_FILE};
@@ -258,7 +260,8 @@ fn plan_check_not_removed(view: &StepView) -> StepOutcome {
             ),
             format!(
                 "delete it from the disks of {name} in the inventory; or add it again with `mfsctl \
-                 disk add {name} {path}`"
+                 disk add {name} {}`",
+                shell_quote(path)
             ),
         );
     }
@@ -272,8 +275,9 @@ fn plan_check_not_removed(view: &StepView) -> StepOutcome {
                  no longer in the inventory"
             ),
             format!(
-                "put it back into the disks of {name}, and let `mfsctl disk remove {name} {path}` \
-                 finish"
+                "put it back into the disks of {name}, and let `mfsctl disk remove {name} {quoted}` \
+                 finish",
+                quoted = shell_quote(path)
             ),
         );
     }

@@ -31,7 +31,8 @@ pub const STEPS: &[StepDefinition] = &[
 
 /// Unmounts `$1` if it is mounted. The script avoids `mountpoint`, which reports no mount if XFS
 /// has shut down after errors.
-pub const UNMOUNT_SCRIPT: &str = r#"! grep -qF " $1 " /proc/mounts || umount "$1""#;
+pub const UNMOUNT_SCRIPT: &str =
+    r#"! grep -qF " $(printf '%s\n' "$1" | sed 's/ /\\040/g') " /proc/mounts || umount "$1""#;
 
 /// Shell check that succeeds if the device `$1` holds the result of an interrupted `mkfs.xfs` with
 /// the label `$2`. Byte 126, `sb_inprogress`, is 1 until `mkfs.xfs` ends, and such a file system

@@ -9,7 +9,7 @@ chunkservers:
   disks: [{path: /mnt/mfs1, device: /dev/ubdb}]
   settings: {HDD_LEAVE_SPACE_DEFAULT: 128MiB, LABELS: H}
   instances:
-    ssd: {port: 9522, disks: [{path: /mnt/ssd, device: /dev/ubdc}], settings: {LABELS: S}}
+    ssd: {port: 9522, disks: [{path: /mnt/fast ssd, device: /dev/ubdc}], settings: {LABELS: S}}
 clients:
   mounts: [/mnt/mfs]
 nodes:
@@ -23,5 +23,5 @@ nodes:
     disks: []
     instances:
       hdd: {port: 9422, disks: [{path: /mnt/hdd, device: /dev/ubdb}], settings: {LABELS: H}}
-      ssd: {port: 9522, disks: [{path: /mnt/ssd, device: /dev/ubdc}], settings: {LABELS: S}}
+      ssd: {port: 9522, disks: [{path: /mnt/fast ssd, device: /dev/ubdc}], settings: {LABELS: S}}
   cl: {address: 172.16.12.11, roles: [client]}

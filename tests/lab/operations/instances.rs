@@ -36,7 +36,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["ok-to-stop", "cs1", "cs2"], 120).assert_exit(3);
     }),
     ("a_machine_with_two_replicas_of_a_chunk_may_not_stop", |w| {
-        let copy = "/mnt/ssd/00/chunk_00000000000000FF_00000001.mfs /mnt/mfs1/00/chunk_00000000000000FF_00000001.mfs";
+        let copy = "'/mnt/fast ssd'/00/chunk_00000000000000FF_00000001.mfs /mnt/mfs1/00/chunk_00000000000000FF_00000001.mfs";
         w.sh("cs1", &format!("touch {copy}"));
         w.mfsctl(&["ok-to-stop", "cs1"], 120)
             .assert_exit(3)
@@ -93,14 +93,15 @@ pub const CHANGE_SCENARIOS: &[LabScenario] = &[
     }),
     ("an_instance_with_chunks_cannot_be_dropped_from_the_inventory", |w| {
         w.edit_inventory("43, roles: [chunkserver]", "43, instances: {}, roles: [chunkserver]");
-        let run = w.mfsctl(&["provision", "--yes"], 300).assert_output(&["stop using /mnt/ssd"]);
+        let run =
+            w.mfsctl(&["provision", "--yes"], 300).assert_output(&["stop using /mnt/fast ssd"]);
         w.edit_inventory(" instances: {},", "");
 
         assert_ne!(run.code, Some(0));
         w.sh("cs1", "systemctl -q is-active moosefs-chunkserver@ssd");
     }),
     ("removing_its_last_disk_retires_an_instance", |w| {
-        w.mfsctl(&["disk", "remove", "cs1", "/mnt/ssd", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["disk", "remove", "cs1", "/mnt/fast ssd", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.edit_inventory("43, roles: [chunkserver]", "43, instances: {}, roles: [chunkserver]");
 
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0);
@@ -133,6 +134,16 @@ fn list_chunks(w: &LabWorld, machine: &str) -> Vec<String> {
 fn assert_cluster_is_whole(w: &LabWorld, count: usize) {
     let chunkservers = format!("Chunkservers:   {count} of {count} connected");
     w.mfsctl(&["status"], 120).assert_output(&[&chunkservers, "missing 0 · endangered 0"]);
+
+    let other_problems = || {
+        let status = w.mfsctl(&["status", "--format", "json"], 120).json();
+        let mut findings = status["findings"].as_array().unwrap().clone();
+        findings
+            .retain(|finding| finding["severity"] != "notice" && finding["id"] != "old-process");
+        findings
+    };
+    let is_healthy = (0..60).any(|_| other_problems().is_empty());
+    assert!(is_healthy, "{:#?}", other_problems());
 
     w.drop_page_cache("cl");
     w.sh("cl", "sha256sum -c --quiet /root/checksums");

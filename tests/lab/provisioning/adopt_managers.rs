@@ -82,7 +82,8 @@ fn commands(w: &LabWorld) -> ManagerCommands {
                 "mkdir -p /etc/network && echo 'ucarp-vip 172.16.0.50' >/etc/network/interfaces",
                 "rm /etc/network/interfaces",
             ],
-            move_service: "kill $(pgrep -x ucarp); while pgrep -x ucarp; do sleep 0.2; done; sleep 8; \
+            move_service: "kill $(pgrep -x ucarp); while pgrep -x ucarp; do sleep 0.2; done; \
+                           until bash -c '</dev/tcp/172.16.0.47/9421'; do sleep 1; done; sleep 3; \
                            /etc/rc.local >/dev/null 2>&1",
             start: "[ -e /run/rc-local-finished ] && /etc/rc.local",
         },

@@ -54,6 +54,19 @@ mod tests {
     }
 
     #[test]
+    fn a_boot_script_may_pass_the_promotion_script_to_ucarp_but_not_run_it() {
+        let blockers = |rc_local: &str| {
+            let mut machines = cluster_with_manager(FailoverManager::Ucarp, COMMAND);
+            put_file(&mut machines[1], "/opt/up.sh", "drbdadm primary mfs\n");
+            put_file(&mut machines[1], "/etc/rc.local", rc_local);
+            remarks_of_severity(&draft_and_load(&machines).2, RemarkSeverity::Blocker).len()
+        };
+
+        assert_eq!(blockers("/usr/sbin/ucarp -i eth0 \\\n  --upscript=/opt/up.sh -B\n"), 0);
+        assert_eq!(blockers("ucarp -i eth0 -B; /opt/up.sh\n"), 1);
+    }
+
+    #[test]
     fn a_second_address_and_a_third_machine_block_the_adoption() {
         let mut machines = cluster_with_manager(FailoverManager::Ucarp, COMMAND);
         put_file(&mut machines[1], "/etc/network/interfaces", "  ucarp-vip 172.16.0.50\n");

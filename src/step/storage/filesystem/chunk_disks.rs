@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use remote::shell::shell_quote;
+
 use super::INTERRUPTED_MKFS_CHECK;
 use super::chunk_identity::{
     chunk_disk_label, chunk_fstab_entries, chunk_volume_path, is_adopted_filesystem,
@@ -161,8 +163,9 @@ fn check_mounted_volume(
                 mounted.source
             ),
             fix: format!(
-                "run `umount -l {path}; systemctl restart moosefs-chunkserver` on the node, then \
-                 run this command again"
+                "run `umount -l {quoted}; systemctl restart moosefs-chunkserver` on the node, then \
+                 run this command again",
+                quoted = shell_quote(path)
             ),
         });
     }
@@ -218,8 +221,8 @@ fn erase_volume_if_allowed(
 
     let keep_advice = probe.filter(is_reusable).map_or_else(String::new, |_| {
         format!(
-            "if you need the chunks on it, run `mkdir -p {path} && mount {volume} {path}` on the \
-             node, then run this command again; or "
+            "if you need the chunks on it, run `mkdir -p {quoted} && mount {volume} {quoted}` on the \
+             node, then run this command again; or ", quoted = shell_quote(path)
         )
     });
     let with_keep_advice = |refusal: StepRefusal| StepRefusal {
@@ -329,8 +332,9 @@ fn refuse_unmounted_foreign_entry(
             view.node.name
         ),
         fix: format!(
-            "run `mount {path}` on the node, then run this command again; if you do not need the \
-             data, remove that line"
+            "run `mount {quoted}` on the node, then run this command again; if you do not need the \
+             data, remove that line",
+            quoted = shell_quote(path)
         ),
     })
 }

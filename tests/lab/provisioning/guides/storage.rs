@@ -19,8 +19,8 @@ systemctl restart moosefs-master";
 const MAP_ADDRESSES: &str = r"printf '%s\n' '# compute nodes' 172.16.7.8/29 '172.16.7.43 : 172.17.7.43' \
   '172.16.7.44 : 172.17.7.44' >/etc/mfs/mfsipmap.cfg
 mfsmaster reload </dev/null";
-const CONFIGURE_SECOND_CHUNKSERVER: &str = r"mkdir /etc/mfs/ssd && install -d -o mfs -g mfs /var/lib/mfs-ssd /mnt/ssd
-echo /mnt/ssd >/etc/mfs/ssd/mfshdd.cfg
+const CONFIGURE_SECOND_CHUNKSERVER: &str = r"mkdir /etc/mfs/ssd && install -d -o mfs -g mfs /var/lib/mfs-ssd '/mnt/fast ssd'
+echo /mnt/fast ssd >/etc/mfs/ssd/mfshdd.cfg
 printf '%s\n' 'DATA_PATH = /var/lib/mfs-ssd' 'CSSERV_LISTEN_PORT = 9522' 'HDD_LEAVE_SPACE_DEFAULT = 64MiB' \
   'LABELS = S' 'HDD_CONF_FILENAME = /etc/mfs/ssd/mfshdd.cfg' >/etc/mfs/ssd/mfschunkserver.cfg";
 
@@ -45,7 +45,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
 
         write_archive(w, "on-three");
-        w.wait_until("cs2", "find /mnt/ssd -name 'chunk_*' | grep -q .", 60);
+        w.wait_until("cs2", "find '/mnt/fast ssd' -name 'chunk_*' | grep -q .", 60);
         assert_client_uses_storage_network(w);
     }),
     ("cluster_is_adopted_while_the_client_writes", |w| {

@@ -132,16 +132,17 @@ fn disks_of_chunkserver(cfg: &Path, list: &Path) -> Result<Vec<Vec<PathBuf>>, St
 /// Returns the chunk directories of the disk in one line of mfshdd.cfg, `[MARKS]PATH [LIMIT]`.
 /// Fails unless the path looks like a mounted disk of a chunkserver.
 fn chunk_directories_of_disk(line: &str) -> Result<Vec<PathBuf>, String> {
-    let mut fields = line.split_whitespace();
-    let marked = fields.next().unwrap_or_default();
+    let is_limit = |word: &str| {
+        word.starts_with(|character: char| character.is_ascii_digit() || "-=.".contains(character))
+            && !word.contains('/')
+    };
+    // A line that is misread names no disk, and is an error.
+    let with_limit = line.rsplit_once([' ', '\t']).filter(|(_, last)| is_limit(last));
+    let marked = with_limit.map_or(line, |(marked, _)| marked.trim_end());
     let disk = marked.trim_start_matches(['*', '<', '>', '~']);
 
     // A disk that is marked for removal gets neither new chunks nor directories.
     let is_marked_for_removal = marked.strip_suffix(disk).is_some_and(|marks| marks.contains('*'));
-    // A path must not contain a space, so what follows it is either a limit or something unknown.
-    let is_understood = fields.next().is_none_or(|limit| {
-        limit.starts_with(|character: char| character.is_ascii_digit() || "-=.".contains(character))
-    }) && fields.next().is_none();
     let entries = fs::read_dir(disk).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let entries = match entries {
         Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -155,8 +156,7 @@ fn chunk_directories_of_disk(line: &str) -> Result<Vec<PathBuf>, String> {
         .filter(|entry| is_uppercase_hex(&entry.file_name().to_string_lossy(), 2))
         .map(|entry| entry.path())
         .collect();
-    if is_understood
-        && Path::new(disk).join(".metaid").exists()
+    if Path::new(disk).join(".metaid").exists()
         && (is_marked_for_removal || directories.len() == 256)
     {
         return Ok(directories);
