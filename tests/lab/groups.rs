@@ -84,13 +84,13 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new(
         "adopt-pacemaker",
         inventory!("adopt-managers"),
-        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+        &[adopt_managers::SETUP, adopt_managers::MOVE_SCENARIOS, adopt_managers::SCENARIOS],
     )
     .variant("pacemaker"),
     ScenarioGroup::new(
         "adopt-heartbeat",
         inventory!("adopt-managers"),
-        &[adopt_managers::SETUP, adopt_managers::SCENARIOS],
+        &[adopt_managers::SETUP, adopt_managers::MOVE_SCENARIOS, adopt_managers::SCENARIOS],
     )
     .variant("heartbeat"),
     ScenarioGroup::new(
@@ -98,6 +98,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
         inventory!("adopt-managers"),
         &[
             adopt_managers::SETUP,
+            adopt_managers::MOVE_SCENARIOS,
             adopt_managers::REFORMAT_FAULT_SCENARIOS,
             adopt_managers::SCENARIOS,
         ],
@@ -105,6 +106,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     .variant("ucarp"),
     ScenarioGroup::new("adopt-source", inventory!("guides"), &[guides::source::SCENARIOS])
         .requires(source_build::SOURCE_BUILD_ENV_VAR),
+    // The service does not move, because that would already start the packaged program.
     ScenarioGroup::new(
         "adopt-source-pair",
         inventory!("adopt-managers"),

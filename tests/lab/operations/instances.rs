@@ -35,6 +35,15 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["ok-to-stop", "cs1"], 120).assert_exit(0);
         w.mfsctl(&["ok-to-stop", "cs1", "cs2"], 120).assert_exit(3);
     }),
+    ("unusual_mounts_return_after_a_reboot", |w| {
+        w.lab().cut_power("cl").unwrap();
+        w.lab().boot("cl").unwrap();
+
+        w.wait_until("cl", "mountpoint -q /mnt/数据 && [ -d /mnt/trash/trash ]", 120);
+        w.wait_until("cl", "echo text >/mnt/数据/file && grep -x text /mnt/mfs/données/file", 60);
+        w.sh("m1", "! journalctl -q -u moosefs-master | grep -E 'mfs(topology|exports): '");
+        w.wait_until_healthy(120);
+    }),
     ("a_machine_with_two_replicas_of_a_chunk_may_not_stop", |w| {
         let copy = "'/mnt/fast ssd'/00/chunk_00000000000000FF_00000001.mfs /mnt/mfs1/00/chunk_00000000000000FF_00000001.mfs";
         w.sh("cs1", &format!("touch {copy}"));

@@ -90,7 +90,7 @@ fn commands(w: &LabWorld) -> ManagerCommands {
     }
 }
 
-/// Builds the pair, and ends with an adoption that was undone and with node2 as the active master.
+/// Builds the pair, and ends with an adoption that was undone.
 pub const SETUP: &[LabScenario] = &[
     ("machines_have_their_packages_and_the_volume", |w| {
         w.boot_lab();
@@ -151,13 +151,15 @@ pub const SETUP: &[LabScenario] = &[
         assert_eq!(state(), before);
         on_masters(w, "[ ! -e /var/lib/mfsctl/adopted ] && [ ! -e /root/fenced ]");
     }),
-    ("manager_is_in_control_again", |w| {
-        w.sh("node1", commands(w).move_service);
-        w.wait_until("node2", SERVES, 120);
-        wait_for_next_write(w);
-        w.wait_until("node2", "[ $(grep -c ':24CB .* 01 ' /proc/net/tcp) -ge 2 ]", 90);
-    }),
 ];
+
+/// Lets the manager move the service to node2.
+pub const MOVE_SCENARIOS: &[LabScenario] = &[("manager_is_in_control_again", |w| {
+    w.sh("node1", commands(w).move_service);
+    w.wait_until("node2", SERVES, 120);
+    wait_for_next_write(w);
+    w.wait_until("node2", "[ $(grep -c ':24CB .* 01 ' /proc/net/tcp) -ge 2 ]", 90);
+})];
 
 /// Makes the conversion of node2's ext4 fail before its point of no return, and cuts the power after
 /// that point. A program in `/usr/sbin` replaces the `diff` that verifies each copy.

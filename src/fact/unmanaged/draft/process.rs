@@ -135,10 +135,9 @@ fn find_foreign_user(
         .or_else(|| Some(format!("{program} runs as {}; mfsctl needs {USER}", running?)))?;
 
     let data_directory = setting_value(&settings, "DATA_PATH").unwrap_or(DATA_DIR);
-    // A single master is retired, and needs its own directory only until then.
-    let is_single_master =
-        daemon == MooseFsDaemon::Master && roles::replicated_metadata_device(machine).is_none();
-    if is_single_master && data_directory.trim_end_matches('/') != DATA_DIR {
+    // The master that takes over gives the metadata to the packages' user, but a metalogger needs
+    // the packages' directory before that.
+    if daemon == MooseFsDaemon::Master && data_directory.trim_end_matches('/') != DATA_DIR {
         return None;
     }
 

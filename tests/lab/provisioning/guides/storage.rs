@@ -1,5 +1,5 @@
-//! Adopts a cluster with a storage network, two chunkservers on one machine, and one that runs as
-//! root. See [`SCENARIOS`].
+//! Adopts a cluster with a storage network, two chunkservers on one machine, one that runs as root,
+//! and the less usual forms of exports, racks, disks and mounts. See [`SCENARIOS`].
 //!
 //! With the guide `manual`, MooseFS 3.0 remaps the addresses, and the package's template unit starts
 //! the second chunkserver. With `readme`, it is started by hand, and MooseFS 4.57.5 has mfsipmap.cfg,
@@ -23,11 +23,22 @@ const CONFIGURE_SECOND_CHUNKSERVER: &str = r"mkdir /etc/mfs/ssd && install -d -o
 echo /mnt/fast ssd >/etc/mfs/ssd/mfshdd.cfg
 printf '%s\n' 'DATA_PATH = /var/lib/mfs-ssd' 'CSSERV_LISTEN_PORT = 9522' 'HDD_LEAVE_SPACE_DEFAULT = 64MiB' \
   'LABELS = S' 'HDD_CONF_FILENAME = /etc/mfs/ssd/mfshdd.cfg' >/etc/mfs/ssd/mfschunkserver.cfg";
+const ADD_EXPORT_AND_RACKS: &str = r"cd /etc/mfs
+echo '172.16.7.8-172.16.7.15 /données rw,maproot=0:0,mintrashtime=1h,md5pass=c8dae1c50e092f3d877192fc555b1dcf' >>mfsexports.cfg
+printf '%s\n' '172.16.7.43 hall1|rack1' '172.16.7.44/255.255.255.255 hall1|rack2' >mfstopology.cfg
+mfsmaster reload </dev/null && sleep 2";
+const ADD_MOUNTS: &str = r"mkdir /mnt/mfs/données /mnt/数据 /mnt/trash
+echo 'mfsmount /mnt/数据 fuse mfssubfolder=/données,mfsmd5pass=c8dae1c50e092f3d877192fc555b1dcf,_netdev 0 0' >>/etc/fstab
+mount /mnt/数据 && mfsmount -m /mnt/trash && echo text >/mnt/数据/file";
+const CHECK_MOUNTS: &str = "grep -x text /mnt/数据/file && [ -d /mnt/trash/trash ]";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("cluster_is_built_from_the_guide", |w| {
         build_cluster(w, w.variant);
         w.sh("cs1", "echo 'WORKING_USER = root' >>/etc/mfs/mfschunkserver.cfg");
+        w.sh("cs1", "sed -i 's,^/.*,~& -65MiB,' /etc/mfs/mfshdd.cfg");
+        w.sh("m1", ADD_EXPORT_AND_RACKS);
+        w.sh("cl1", ADD_MOUNTS);
         w.sh("cs2", CONFIGURE_SECOND_CHUNKSERVER);
 
         if w.variant == "manual" {
@@ -62,6 +73,16 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         assert_client_uses_storage_network(w);
         assert_nothing_is_lost(w);
+    }),
+    ("unusual_forms_are_kept", |w| {
+        w.sh("m2", "grep -F 'hall1|rack2' /etc/mfs/mfstopology.cfg");
+        w.sh("cs1", "grep -x '~/mnt/chunks1 -65MiB' /etc/mfs/mfshdd.cfg");
+        w.sh("cl1", &format!("{CHECK_MOUNTS} && sync"));
+
+        w.lab().cut_power("cl1").unwrap();
+        w.lab().boot("cl1").unwrap();
+
+        w.wait_until("cl1", CHECK_MOUNTS, 120);
     }),
 ];
 
