@@ -93,7 +93,8 @@ END
 ucarp() {
 	program /usr/local/sbin/vip-up <<'END'
 ip addr add "$2/32" dev "$1" label "$1:ucarp"
-drbdadm primary mfs && mount /dev/drbd0 /data/drbd
+for try in $(seq 30); do drbdadm primary mfs && break; sleep 1; done
+mount /dev/drbd0 /data/drbd
 mfsmaster -a restart
 arping -q -c 1 -U -I "$1" "$2"
 END
