@@ -1,1 +1,1 @@
-# Generation of these scripts: 87
+# Generation of these scripts: 88
