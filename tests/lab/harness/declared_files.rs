@@ -1,6 +1,7 @@
 //! Compares the files on the machines with the catalogue in `crates/node-files`. The entry point is
 //! [`LabWorld::assert_files_are_declared`].
 
+use node_files::moosefs::{CHUNKSERVER_CFG, HDD_CFG};
 use node_files::{NodeFile, Removal};
 
 use super::LabWorld;
@@ -14,6 +15,9 @@ find /etc /usr/local /usr/libexec /var /run /run/lock /dev/shm $volumes -xdev \
   -o -path /var/lib/systemd -o -path /var/lib/apt ')' -prune -o \
   '(' -path '*/mfs-*' -o -path '*/.mfs-*' -o -path '*mfsctl*' ')' -printf "$format" 2>/dev/null
 grep -rlZs 'ritten by mfsctl' /etc /usr/local | xargs -0r stat -c '%U %G %a %n'"#;
+/// Prints the default chunkserver's group, if it has its own.
+const PRINT_CHUNKSERVER_GROUP: &str =
+    "sed -n 's/^WORKING_GROUP = //p' /etc/mfs/mfschunkserver.cfg 2>/dev/null; :";
 
 impl LabWorld {
     /// Asserts that every file of ours on the machines is declared, with its owner and mode.
@@ -31,9 +35,11 @@ impl LabWorld {
         let mut problems = Vec::new();
         let mut count = 0;
         for node in &self.lab().spec().nodes {
+            let group = self.sh(&node.name, PRINT_CHUNKSERVER_GROUP);
+            let group = Some(group.trim()).filter(|group| !group.is_empty());
             for line in self.sh(&node.name, LIST_OWN_FILES).lines() {
                 count += 1;
-                let problem = find_problem(line, removals);
+                let problem = find_problem(line, removals, group);
                 problems.extend(problem.map(|problem| format!("{}: {line}: {problem}", node.name)));
             }
         }
@@ -43,7 +49,11 @@ impl LabWorld {
     }
 }
 
-fn find_problem(line: &str, removals: &[Removal]) -> Option<&'static str> {
+fn find_problem(
+    line: &str,
+    removals: &[Removal],
+    chunkserver_group: Option<&str>,
+) -> Option<&'static str> {
     let [owner, group, mode, path] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
         return Some("it cannot be parsed");
     };
@@ -55,7 +65,8 @@ fn find_problem(line: &str, removals: &[Removal]) -> Option<&'static str> {
     }
 
     let access = node_files::find_exact(path).and_then(NodeFile::access)?;
-    if (owner, group) != (access.owner, access.group) {
+    let own_group = chunkserver_group.filter(|_| [CHUNKSERVER_CFG, HDD_CFG].contains(&path));
+    if (owner, group) != (access.owner, own_group.unwrap_or(access.group)) {
         return Some("it has another owner");
     }
     (u32::from_str_radix(mode, 8).unwrap() & !access.mode != 0).then_some("its mode is too wide")
