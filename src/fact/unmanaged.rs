@@ -949,13 +949,13 @@ mod tests {
         let disks = cluster.node("node3").unwrap().disks.iter();
         assert_eq!(
             Vec::from_iter(disks.map(|disk| disk.config_line().to_string())),
-            ["*~/data/a", "~/data/b", "</data/c -5GiB"]
+            ["*~/data/a", "~/data/b", "</data/c -5GiB", "/data/d e"]
         );
 
         let remark_for = |path: &str| format!("node3: chunks are stored in {path}");
         assert_eq!(
             remarks_of_severity(&remarks, RemarkSeverity::Blocker),
-            [remark_for("/data/d e"), remark_for("/data/f 1 TiB")]
+            [remark_for("/data/f 1 TiB")]
         );
         assert_eq!(
             difference_names(&remarks),
