@@ -19,7 +19,7 @@ declare_files! {
     /// Additions to the metalogger's unit.
     METALOGGER_DROP_IN = "/etc/systemd/system/moosefs-metalogger.service.d/mfsctl.conf",
         Metaloggers, Text, WithCluster;
-    /// The settings of mfschunkserver, with the `AUTH_CODE`.
+    /// The settings of mfschunkserver, with the `AUTH_CODE`. A chunkserver's files have its group.
     CHUNKSERVER_CFG = "/etc/mfs/mfschunkserver.cfg", Chunkservers, DaemonConfig, WithCluster;
     /// The data directories, one per line.
     HDD_CFG = "/etc/mfs/mfshdd.cfg", Chunkservers, DaemonConfig, WithCluster;

@@ -1,6 +1,5 @@
 # Prints three parts: the processes of MooseFS and of failover software, the paths of configuration
 # files, and the host names of the master with their addresses. Expects the function `bounded`.
-configs='/etc/mfs/*.cfg /etc/mfs*.cfg'
 for p in /proc/[0-9]*; do
   read -r n 2>/dev/null <"$p/comm" || continue
   [ "$n" != mount.moosefs ] || n=mfsmount
@@ -17,7 +16,7 @@ for p in /proc/[0-9]*; do
       echo "program $e"
       ! cmp -s "$p/exe" "${e%/*}/before-mfsctl/${e##*/}" || echo 'replaced yes'
       d=$(LC_ALL=C grep -aom 1 "please move $n.cfg from /[^ ]*/ to " "$p/exe" | sed -n '1s,.* from /*\(.*\)/ to ,/\1,p')
-      [ "${d:-/etc}" = /etc ] || { echo "etc $d" && configs="$configs $d/mfs/*.cfg $d/mfs*.cfg"; }
+      [ "${d:-/etc}" = /etc ] || { echo "etc $d" && of_builds="${of_builds-} $d/mfs/*.cfg $d/mfs*.cfg"; }
     fi ;;
   esac
   case $n:$a in
@@ -40,7 +39,7 @@ for p in /proc/[0-9]*; do
   [ -z "$u" ] || ! systemctl show -p ExecStart "$u" 2>/dev/null | grep -q "$n" || echo "launcher $u"
 done
 echo ---
-for f in $configs \
+for f in /etc/mfs/*.cfg /etc/mfs*.cfg ${of_builds-} \
   $(sed -nE 's/^[[:space:]]*[A-Z_]+_FILENAME[[:space:]]*=[[:space:]]*([^#[:space:]]+).*/\1/p' /etc/mfs/*.cfg 2>/dev/null) \
   $(sed 's/^[[:space:]]*#.*//' /etc/fstab /etc/rc.local /etc/mfs/mfsmount.cfg 2>/dev/null | grep -oE 'mfs(cfg|pass)file=/[^,"'\'';[:space:]]+' | cut -d = -f 2-) \
   /etc/drbd.conf /etc/drbd.d/* /etc/keepalived/* /etc/keepalived/*/* /etc/sysconfig/keepalived /etc/default/keepalived \
@@ -55,7 +54,7 @@ done' sh $(grep -ahv '^[[:space:]]*[#!]' \
   /etc/keepalived/*.conf /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
   /etc/systemd/system/*.service 2>/dev/null | grep -aoE '/[A-Za-z0-9_./+-]+' | grep -vE '^/(usr/)?(s?bin|lib|lib64|libexec|share)/' | sort -u)
 echo ---
-for n in mfsmaster $(sed -n 's/^[[:space:]]*MASTER_HOST[[:space:]]*=[[:space:]]*\([^#[:space:]]*\).*/\1/p' $configs /etc/mfs/*/*.cfg /etc/mfs-*/mfschunkserver.cfg 2>/dev/null) \
+for n in mfsmaster $(sed -n 's/^[[:space:]]*MASTER_HOST[[:space:]]*=[[:space:]]*\([^#[:space:]]*\).*/\1/p' /etc/mfs/*.cfg ${of_builds-} /etc/mfs/*/*.cfg /etc/mfs-*/mfschunkserver.cfg 2>/dev/null) \
   $(sed -nE -e 's/^[^#]*mfsmaster=([^,[:space:]]+).*/\1/p' -e 's/^[^#]*mfsmount.*[[:space:]]-H[[:space:]]*([^[:space:]]+).*/\1/p' \
     -e 's/^([^#:[:space:]]+):.*[[:space:]]moosefs[[:space:]].*/\1/p' -e 's/^(mfs(meta|mount)?(#|\\043))?([^:[:space:]]+):[0-9/][^ ]* [^ ]+ fuse.*/\4/p' \
     /etc/fstab /etc/rc.local /etc/mfs/mfsmount.cfg /proc/mounts 2>/dev/null | sort -u); do

@@ -78,7 +78,9 @@ fn detect_version_line(active: &UnmanagedMachine) -> Result<VersionLine, String>
             .packages
             .version("moosefs-master")
             .map(|version| release::upstream_version(version).to_owned())
-            .ok_or(format!("{name}: mfsmaster is not installed on the machine itself")),
+            .ok_or(format!(
+                "{name}: mfsmaster has no package, and does not run on the machine itself"
+            )),
     }?;
 
     match text.split('.').next() {
