@@ -13,18 +13,21 @@ chunkservers:
     ssd: {port: 9522, disks: [{path: /mnt/fast ssd, device: /dev/ubdc}], settings: {LABELS: S}}
 exports:
   - {network: 172.16.12.0/24, path: /, options: [rw, admin, maproot=0]}
-  - network: 172.16.12.8-172.16.12.15
-    path: /données
+  - {network: 172.16.12.0/255.255.255.0, path: ., options: [rw]}
+tenants:
+  - name: data
+    folder: /données
+    network: 172.16.12.8-172.16.12.15
     options: [rw, maproot=0, mintrashtime=1h, umask=0002]
     password: md5 c8dae1c50e092f3d877192fc555b1dcf
-  - {network: 172.16.12.0/255.255.255.0, path: ., options: [rw]}
+    clients: [cl]
+    mount: /mnt/数据
 topology:
   - {network: 172.17.12.43, switch: hall1|rack1}
   - {network: 172.17.12.44, switch: hall1|rack2}
 clients:
   mounts:
     - /mnt/mfs
-    - {path: /mnt/数据, folder: /données, password: md5 c8dae1c50e092f3d877192fc555b1dcf}
     - {path: /mnt/trash, folder: .}
 nodes:
   m1: {address: 172.16.12.41, roles: [master, metalogger]}
