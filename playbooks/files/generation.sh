@@ -1,1 +1,1 @@
-# Generation of these scripts: 88
+# Generation of these scripts: 89

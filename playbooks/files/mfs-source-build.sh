@@ -9,7 +9,8 @@
 #   adapt_unit FILE LINE...      writes a drop-in with these settings for a packaged unit
 #   supersede DIRECTORY...       after the installation: makes the packages' programs and units the
 #                                only ones, also for whatever calls those in these directories
-#   restart_metalogger [UNIT]    replaces the process, which UNIT has started
+#   restart_metalogger PID [UNIT]
+#                                replaces this process, which UNIT has started
 #   restart_master PROGRAM PORT [UNIT]
 #                                does the same for the recorded old master of a conversion, and
 #                                starts PROGRAM again if the packaged one fails
@@ -116,17 +117,19 @@ supersede() {
 	systemctl daemon-reload
 }
 
-# stop_daemon NAME [UNIT]: stops mfsNAME cleanly, and leaves its start at boot to the packaged unit.
+# is_running NAME PID: succeeds if that process is an mfsNAME, and no zombie.
+is_running() { grep -qs "^[0-9]* (mfs$1) [^ZX] " "/proc/$2/stat"; }
+
+# stop_daemon NAME PID [UNIT]: stops mfsNAME cleanly, and leaves its start at boot to the packaged unit.
 stop_daemon() {
 	systemctl -q enable "moosefs-$1" || fail "moosefs-$1 cannot be enabled"
-	if [ "${2:-moosefs-$1.service}" != "moosefs-$1.service" ]; then
-		{ systemctl -q disable "$2" && systemctl stop "$2"; } || fail "$2 cannot be disabled"
+	if [ "${3:-moosefs-$1.service}" != "moosefs-$1.service" ]; then
+		{ systemctl -q disable "$3" && systemctl stop "$3"; } || fail "$3 cannot be disabled"
 	fi
 	systemctl stop "moosefs-$1"
 
-	if [ "$1" = master ]; then pid=$(master_pid); else pid=$(pidof -s "mfs$1"); fi
-	[ -z "$pid" ] || kill "$pid"
-	while [ -n "$pid" ] && grep -qs '^[0-9]* (mfs.*) [^ZX] ' "/proc/$pid/stat"; do sleep 0.1; done
+	! is_running "$1" "$2" || kill "$2"
+	while is_running "$1" "$2"; do sleep 0.1; done
 	systemctl reset-failed "moosefs-$1" 2>/dev/null || :
 }
 
@@ -158,7 +161,7 @@ restart_master() {
 	remember in-unit yes
 	remember at-boot yes
 
-	stop_daemon master "$@"
+	stop_daemon master "$(master_pid)" "$@"
 	is_current "$directory" || fail 'mfsmaster has not saved its metadata completely: run this again to recover it'
 
 	# A newer release may write a format that the old one cannot read. mfsmaster never changes this

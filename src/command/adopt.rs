@@ -36,6 +36,9 @@ use crate::step::{RunOptions, StepRefusal};
 /// everything works as before. You can interrupt the command at any time and run it
 /// again to resume.
 ///
+/// Programs that were built from source first move to packages. The dry run names
+/// each change of version.
+///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 no such cluster or wrong
 /// flags, 3 refused and nothing changed, 4 not finished (run it again), 5 another
 /// operator is at work, 6 failed and everything is as before, 7 the result is not

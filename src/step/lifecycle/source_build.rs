@@ -162,7 +162,8 @@ fn configuration_actions(program: &SourceBuiltProgram) -> Vec<HostAction> {
 /// Returns the action that restarts a metalogger with the packaged program.
 pub fn restart_metalogger_action(program: &SourceBuiltProgram) -> HostAction {
     let title = "restart mfsmetalogger with the packaged program";
-    script_action(title, &["restart_metalogger"], program.process.launcher.as_slice())
+    let pid = program.process.pid.to_string();
+    script_action(title, &["restart_metalogger", &pid], program.process.launcher.as_slice())
         .with_timeout(RESTART_TIMEOUT)
 }
 

@@ -37,7 +37,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(discover(w), []);
 
         let inventory = std::fs::read_to_string(adopted_inventory_path(w)).unwrap();
-        for text in ["172.16.7.0/24", "topology:", "/chunks", "mfsioretries=77"] {
+        for text in ["172.16.7.0/24", "topology:", "/mfs-chunks", "mfsioretries=77"] {
             assert!(inventory.contains(text), "{text} is missing:\n{inventory}");
         }
     }),

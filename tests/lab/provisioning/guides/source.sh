@@ -27,8 +27,8 @@ m2() {
 
 # configure_chunkserver DIRECTORY: writes its files there.
 configure_chunkserver() {
-	install -d -o "$user" "$prefix/chunks"
-	echo "$prefix/chunks" >"$1/mfshdd.cfg"
+	install -d -o "$user" "$data-chunks"
+	echo "$data-chunks" >"$1/mfshdd.cfg"
 	echo 'HDD_LEAVE_SPACE_DEFAULT = 64MiB' >"$1/mfschunkserver.cfg"
 }
 
