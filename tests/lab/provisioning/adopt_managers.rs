@@ -181,7 +181,7 @@ pub const REFORMAT_FAULT_SCENARIOS: &[LabScenario] = &[
         );
         let child = spawn_as_operator(w, &["adopt", "--yes"]);
         w.wait_until("node2", "[ -e /run/filling ] && rm /usr/sbin/diff && sync", 300);
-        w.sh("node1", "blockdev --flushbufs /dev/vgdrbr/mfs && blkid -p /dev/vgdrbr/mfs --no-part-details -u filesystem -n ext4");
+        w.sh("node1", "blockdev --flushbufs /dev/vgdrbr/mfs && blkid -p -n ext4 /dev/vgdrbr/mfs");
 
         w.lab().cut_power("node2").unwrap();
         w.lab().boot("node2").unwrap();
