@@ -13,6 +13,10 @@ const LIST_CHUNKSERVERS: &str = "mfscli -n -H 172.16.12.47 -SCS -s '|'";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("every_chunkserver_serves_in_the_storage_network", |w| {
+        // Until a master has tested its configuration after its boot, `provision` does that.
+        for master in ["m1", "m2"] {
+            w.wait_until(master, "grep -w starts /run/mfs-ha/tried", 300);
+        }
         w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["status", "-v"], 120)
             .assert_exit(0)
