@@ -564,6 +564,13 @@ impl LabWorld {
         }
     }
 
+    /// Waits until a master has tested its configuration after its boot. Until then, `provision` has
+    /// that to do.
+    #[track_caller]
+    pub fn wait_for_config_trial(&self, master: &str) {
+        self.wait_until(master, "grep -w starts /run/mfs-ha/tried", 300);
+    }
+
     /// Prints each node's DRBD state, addresses, failed units and recent journal, to explain a
     /// failure. For a node that does not answer, it prints the end of the console log.
     pub fn print_node_diagnostics(&self) {

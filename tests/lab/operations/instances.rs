@@ -6,6 +6,7 @@ use crate::LabScenario;
 use crate::failover::three_machines::{assert_survives_power_cut, write_files};
 use crate::harness::LabWorld;
 
+const MASTERS: [&str; 2] = ["m1", "m2"];
 const MACHINES: [&str; 2] = ["cs1", "cs2"];
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 900;
@@ -13,10 +14,7 @@ const LIST_CHUNKSERVERS: &str = "mfscli -n -H 172.16.12.47 -SCS -s '|'";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("every_chunkserver_serves_in_the_storage_network", |w| {
-        // Until a master has tested its configuration after its boot, `provision` does that.
-        for master in ["m1", "m2"] {
-            w.wait_until(master, "grep -w starts /run/mfs-ha/tried", 300);
-        }
+        MASTERS.iter().for_each(|master| w.wait_for_config_trial(master));
         w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["status", "-v"], 120)
             .assert_exit(0)
@@ -160,5 +158,6 @@ fn assert_cluster_is_whole(w: &LabWorld, count: usize) {
 
     w.drop_page_cache("cl");
     w.sh("cl", "sha256sum -c --quiet /root/checksums");
+    MASTERS.iter().for_each(|master| w.wait_for_config_trial(master));
     w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
 }

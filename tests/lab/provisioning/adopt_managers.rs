@@ -216,6 +216,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.lab().boot(active).unwrap();
         w.wait_until(active, "drbd | grep -q 'ro:Secondary/Primary ds:UpToDate/UpToDate'", 240);
         w.wait_until(active, "mfs-ha check", 120);
+        w.wait_for_config_trial(active);
     }),
     ("manager_never_starts_again", |w| {
         let ManagerCommands { start, process, .. } = commands(w);

@@ -126,6 +126,7 @@ pub fn assert_survives_power_cut(w: &LabWorld) {
     w.wait_until("cl1", &format!("[ $(cat /root/written) -gt $(({} + 5)) ]", written.trim()), 180);
 
     w.lab().boot(lost).unwrap();
+    w.wait_for_config_trial(lost);
     wait_until_healthy(w);
 }
 

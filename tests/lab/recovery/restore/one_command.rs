@@ -66,7 +66,7 @@ pub const STANDBY_SCENARIOS: &[LabScenario] = &[
 
         // After a boot, each HA agent tests mfsmaster's configuration at the lowest priority.
         for master in MASTERS {
-            w.wait_until(master, "grep -w starts /run/mfs-ha/tried", 300);
+            w.wait_for_config_trial(master);
         }
         w.mfsctl(&["node", "rebuild", peer_of(&active), "--yes"], 300).assert_nothing_to_do();
     }),
