@@ -54,6 +54,7 @@ done' sh $(grep -ahv '^[[:space:]]*[#!]' \
   /etc/keepalived/*.conf /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
   /etc/systemd/system/*.service 2>/dev/null | grep -aoE '/[A-Za-z0-9_./+-]+' | grep -vE '^/(usr/)?(s?bin|lib|lib64|libexec|share)/' | sort -u)
 echo ---
+# shellcheck disable=SC2086 # patterns
 for n in mfsmaster $(sed -n 's/^[[:space:]]*MASTER_HOST[[:space:]]*=[[:space:]]*\([^#[:space:]]*\).*/\1/p' /etc/mfs/*.cfg ${of_builds-} /etc/mfs/*/*.cfg /etc/mfs-*/mfschunkserver.cfg 2>/dev/null) \
   $(sed -nE -e 's/^[^#]*mfsmaster=([^,[:space:]]+).*/\1/p' -e 's/^[^#]*mfsmount.*[[:space:]]-H[[:space:]]*([^[:space:]]+).*/\1/p' \
     -e 's/^([^#:[:space:]]+):.*[[:space:]]moosefs[[:space:]].*/\1/p' -e 's/^(mfs(meta|mount)?(#|\\043))?([^:[:space:]]+):[0-9/][^ ]* [^ ]+ fuse.*/\4/p' \
