@@ -149,8 +149,10 @@ fn assert_cluster_is_whole(w: &LabWorld, count: usize) {
     let other_problems = || {
         let status = w.mfsctl(&["status", "--format", "json"], 120).json();
         let mut findings = status["findings"].as_array().unwrap().clone();
-        findings
-            .retain(|finding| finding["severity"] != "notice" && finding["id"] != "old-process");
+        findings.retain(|finding| {
+            matches!(finding["severity"].as_str(), Some("warning" | "critical"))
+                && finding["id"] != "old-process"
+        });
         findings
     };
     let is_healthy = (0..60).any(|_| other_problems().is_empty());
