@@ -219,7 +219,11 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         let run = run_as_operator(w, &["adopt", "--yes"], TIMEOUT_SECS);
         println!("{}{}", run.stdout, run.stderr);
-        assert_speed_is_measured(&run.assert_exit(0));
+        let run = run.assert_exit(0);
+        // In the other variants, a run that was killed has done everything before the switchover.
+        if has_metadata_in_mount_point(w) {
+            assert_speed_is_measured(&run);
+        }
         let gap = longest_write_seconds(w);
         println!("  the longest write took {gap:.1} s");
         w.sh("node6", &format!("echo {gap} >/root/adopted"));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::adopt::{assert_all_writes_present, install_runbook_files};
 use super::source_build::{RUNTIME_PACKAGES, assert_daemons_are_packaged, install_source_build};
+use super::speed_notes::assert_speed_is_measured;
 use super::unmanaged::{
     adopted_inventory_path, install_packages, on_nodes_in_parallel, run_as_operator,
     run_runbook_part, spawn_as_operator, start_writer,
@@ -198,7 +199,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("node6", "rm -f /root/longest");
         let run = run_as_operator(w, &["adopt", "--yes"], 900);
         println!("{}{}", run.stdout, run.stderr);
-        run.assert_exit(0);
+        let run = run.assert_exit(0);
+        // With UCARP, this run only completes the reformat that a power cut has interrupted.
+        if w.variant != "ucarp" {
+            assert_speed_is_measured(&run);
+        }
 
         wait_for_next_write(w);
         w.sh(active_and_standby(w)[0], "grep -q '/data/drbd xfs' /proc/mounts");
