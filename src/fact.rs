@@ -43,6 +43,7 @@ pub mod node_program;
 pub mod open_files;
 pub mod oplog;
 pub mod package;
+pub mod package_offers;
 pub mod reachability;
 pub mod release;
 pub mod requirements;

@@ -27,6 +27,7 @@ pub mod observe;
 pub mod open_files;
 pub mod operation;
 pub mod outcome;
+pub mod package_offers;
 pub mod prompt;
 pub mod rebuild;
 pub mod requirements;

@@ -657,31 +657,70 @@ fn an_unreadable_source_does_not_block_the_installation() {
 }
 
 /// Runs the script that lists the offers of `source`, which it reads from standard input.
-fn list_offers(sandbox: &AptSandbox, source: &str) -> Output {
+fn list_offers(sandbox: &AptSandbox, usage: &str, source: &str) -> Output {
     sandbox.write("offers.sh", include_str!("../playbooks/files/offered-versions.sh"));
-    sandbox.run_script(r#"echo "$1" | sh "$ROOM/offers.sh" apt-get"#, &[source])
+    let own_sources = format!(
+        "Dir::Etc::sourcelist \"{0}/own.list\";\nDir::Etc::sourceparts \"{0}/sbin\";\n\
+         APT::Update::Post-Invoke {{ \"touch {0}/hook-ran\"; }};\n",
+        sandbox.dir.path().display()
+    );
+    let conf = fs::read_to_string(sandbox.path("apt.conf")).unwrap();
+    sandbox.write("apt.conf", &(conf + &own_sources));
+
+    let script = r#"echo "$2" | sh "$ROOM/offers.sh" apt-get "$1" moosefs-client"#;
+    sandbox.run_script(script, &[usage, source])
+}
+
+/// Returns the sandbox's repository in the form that [`list_offers`] takes.
+fn source_of(sandbox: &AptSandbox) -> String {
+    let line = fs::read_to_string(sandbox.path("sources.list")).unwrap();
+    line.trim().split_once("] ").unwrap().1.to_owned()
 }
 
 #[test]
 fn the_offers_of_a_source_are_listed_without_setting_it_up() {
     let sandbox = AptSandbox::new();
     sandbox.publish_additional_version("3.0.118-1", "");
-    let line = fs::read_to_string(sandbox.path("sources.list")).unwrap();
-    let (_, source) = line.trim().split_once("] ").unwrap();
 
-    let offers = list_offers(&sandbox, source);
+    let offers = list_offers(&sandbox, "exclusive", &source_of(&sandbox));
 
-    assert_eq!(String::from_utf8_lossy(&offers.stdout), "3.0.117-1\n3.0.118-1\n");
+    assert_eq!(
+        String::from_utf8_lossy(&offers.stdout),
+        "offered moosefs-client 3.0.117-1\n\
+         offered moosefs-client 3.0.118-1\n\
+         preferred moosefs-client 3.0.118-1\n"
+    );
     assert_eq!(fs::read_dir(sandbox.path("lists")).unwrap().count(), 0);
+    assert!(!sandbox.path("hook-ran").exists());
+}
+
+/// As on Debian 13, whose MooseFS 4 wins over a repository of MooseFS 3.
+#[test]
+fn the_preferred_version_may_come_from_the_hosts_own_sources() {
+    let (sandbox, distribution) = (AptSandbox::new(), AptSandbox::new());
+    distribution.publish_only_version("4.57.5-1");
+    fs::copy(distribution.path("sources.list"), sandbox.path("own.list")).unwrap();
+
+    for (usage, source, offered, preferred) in [
+        ("additional", source_of(&sandbox), "3.0.117", "4.57.5"),
+        ("exclusive", source_of(&sandbox), "3.0.117", "3.0.117"),
+        ("additional", String::new(), "4.57.5", "4.57.5"),
+    ] {
+        let offers = list_offers(&sandbox, usage, &source);
+
+        assert_eq!(
+            String::from_utf8_lossy(&offers.stdout),
+            format!("offered moosefs-client {offered}-1\npreferred moosefs-client {preferred}-1\n")
+        );
+    }
 }
 
 #[test]
 fn a_source_that_cannot_be_read_does_not_count_as_empty() {
     let sandbox = AptSandbox::new();
-    let line = fs::read_to_string(sandbox.path("sources.list")).unwrap();
-    let source = line.trim().split_once("] ").unwrap().1.replace("://", "://user:s3cret@");
+    let source = source_of(&sandbox).replace("://", "://user:s3cret@");
 
-    let offers = list_offers(&sandbox, &source.replace("./", "missing/"));
+    let offers = list_offers(&sandbox, "additional", &source.replace("./", "missing/"));
 
     let message = String::from_utf8_lossy(&offers.stderr);
     assert!(!offers.status.success() && message.contains("404"), "{message}");

@@ -594,11 +594,13 @@ fn the_offers_of_a_mirror_are_listed_before_it_is_set_up() {
         let (node, facts) = (host.cluster.node(NODE).unwrap(), host.state[NODE].as_ref().unwrap());
         let view = StepView::outside_plan(&host.cluster, node, facts, &host.state, &host.options);
 
-        let output = host.run_action(&step::os::repository::list_offers_action(&view).unwrap());
+        let query = step::os::repository::OfferQuery::from_view(&view, &["moosefs-client"]);
+        let output = host.run_action(&query.to_action().unwrap());
         (output.status.success(), String::from_utf8(output.stdout).unwrap())
     };
 
-    assert_eq!(list_offers("newer"), (true, "3.0.118-1.rhsystemd\n".to_owned()));
+    let offer = "offered moosefs-client 3.0.118-1.rhsystemd\n";
+    assert_eq!(list_offers("newer"), (true, offer.to_owned()));
     assert_eq!(list_offers("repo"), (true, String::new()));
     assert_eq!(list_offers("missing"), (false, String::new()));
 }

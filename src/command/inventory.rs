@@ -73,7 +73,9 @@ pub enum InventoryCommand {
     /// asks for their roles. Without a terminal, the first two become masters and the
     /// others chunkservers, and the smallest empty disk of each master gets the
     /// metadata; flags override these defaults. With three machines, all become
-    /// chunkservers. Nothing on the machines is changed.
+    /// chunkservers. The version of MooseFS and its package source are those that all
+    /// machines can install, from the distribution if possible. Nothing on the machines
+    /// is changed.
     ///
     /// Without machines, the flags describe the cluster. Without flags, mfsctl writes
     /// an example with eight nodes that you can edit. --from reads the machines from a

@@ -50,11 +50,13 @@ use crate::workflow::witnesses::wait_until_no_witness_abstains;
 /// Before the masters get a virtual IP, mfsctl probes that address with ARP and
 /// refuses it if another host answers, unless you add --accept virtual-ip.
 ///
-/// Before the first change, mfsctl checks the requirements of the nodes and
-/// connects to their ports. The first run on a new cluster ends with a failover
-/// test: DRBD calls the fence handler, the witnesses vote, and the service switches
-/// over to the standby and back. Before that, it measures the flush latency, and
-/// says how fast a single process will be.
+/// Before the first change, mfsctl checks the requirements of the nodes, connects
+/// to their ports, and checks that their package source offers MooseFS.
+///
+/// The first run on a new cluster ends with a failover test: DRBD calls the fence
+/// handler, the witnesses vote, and the service switches over to the standby and
+/// back. Before that, it measures the flush latency, and says how fast a single
+/// process will be.
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
 /// refused and nothing changed, 4 some hosts are not done, 5 another operator is at
@@ -322,6 +324,7 @@ fn report_dry_run(
 
     plan_check?;
     requirements.ensure_met()?;
+    requirements.ensure_packages_offered(&evaluation.accepted)?;
     evaluation.version_check?;
     evaluation.copy_loss_check?;
     evaluation.resync_source_check.map(drop)

@@ -14,6 +14,8 @@ const NAME: &str = "reach";
 /// Timeout for one attempt. A lost SYN is retransmitted after one second (RFC 6298), so two may be
 /// lost.
 const CONNECT_TIMEOUT_SECS: u64 = 4;
+/// Timeout for a second attempt, which is long enough for an overloaded machine.
+const PATIENT_CONNECT_TIMEOUT_SECS: u64 = 16;
 /// Attempts at once on one node.
 const MAX_PARALLEL_ATTEMPTS: usize = 32;
 
@@ -53,24 +55,38 @@ pub type ReachabilityByTarget = BTreeMap<(Ipv4Addr, u16), PortReachability>;
 /// connection for a redirection to `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. The
 /// attempts share one bash and one `timeout`, because starting these programs takes longer than
 /// connecting. `timeout` ends the whole process group, so an attempt that hangs prints no result.
+/// An attempt that a slow machine has not even begun by then has an unknown result.
 const SCRIPT: &str = include_str!("reachability/try_batch.sh");
 
 /// Builds the probe that connects to all `targets` in parallel and closes each connection at once.
 pub fn reachability_probe(targets: &[(Ipv4Addr, u16)]) -> ShellProbe {
-    let mut script = SCRIPT.to_owned();
-    for batch in targets.chunks(MAX_PARALLEL_ATTEMPTS) {
-        let batch: Vec<String> =
-            batch.iter().map(|(address, port)| format!("{address}:{port}")).collect();
-        script += &format!("try_batch {CONNECT_TIMEOUT_SECS} {}\n", shell::shell_join(&batch));
-    }
-    ShellProbe { name: NAME.to_owned(), script }
+    build_probe(targets, CONNECT_TIMEOUT_SECS)
 }
 
 /// Returns the timeout for a [`reachability_probe`] with this many targets.
 pub fn reachability_timeout(target_count: usize) -> Duration {
-    Duration::from_secs(
-        20 + 2 * CONNECT_TIMEOUT_SECS * target_count.div_ceil(MAX_PARALLEL_ATTEMPTS) as u64,
-    )
+    probe_timeout(target_count, CONNECT_TIMEOUT_SECS)
+}
+
+/// Builds a [`reachability_probe`] that waits longer for each answer, and returns it with its
+/// timeout.
+pub fn patient_reachability_probe(targets: &[(Ipv4Addr, u16)]) -> (ShellProbe, Duration) {
+    let seconds = PATIENT_CONNECT_TIMEOUT_SECS;
+    (build_probe(targets, seconds), probe_timeout(targets.len(), seconds))
+}
+
+fn build_probe(targets: &[(Ipv4Addr, u16)], connect_secs: u64) -> ShellProbe {
+    let mut script = SCRIPT.to_owned();
+    for batch in targets.chunks(MAX_PARALLEL_ATTEMPTS) {
+        let batch: Vec<String> =
+            batch.iter().map(|(address, port)| format!("{address}:{port}")).collect();
+        script += &format!("try_batch {connect_secs} {}\n", shell::shell_join(&batch));
+    }
+    ShellProbe { name: NAME.to_owned(), script }
+}
+
+fn probe_timeout(target_count: usize, connect_secs: u64) -> Duration {
+    Duration::from_secs(20 + 2 * connect_secs * target_count.div_ceil(MAX_PARALLEL_ATTEMPTS) as u64)
 }
 
 /// Parses the output of [`reachability_probe`]. The result is empty if the node lacks bash or
@@ -96,7 +112,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::fact::testing::{run_shell, run_shell_promptly};
+    use crate::fact::testing::{FakeNodeDir, run_shell, run_shell_promptly};
 
     #[test]
     fn parses_each_kind_of_result() {
@@ -134,6 +150,17 @@ mod tests {
                 ((local, closed), PortReachability::Refused)
             ])
         );
+    }
+
+    #[test]
+    fn an_attempt_that_a_slow_machine_has_not_begun_is_no_timeout() {
+        let slow_machine = FakeNodeDir::with_programs(&[("bash", "exec sleep 10")]);
+        let target = (Ipv4Addr::LOCALHOST, 1);
+
+        let script = build_probe(&[target], 1).script;
+        let output = run_shell(&format!("PATH={slow_machine}:$PATH\n{script}"));
+
+        assert_eq!(parse_reachability(&output).unwrap()[&target], PortReachability::Unknown);
     }
 
     #[test]

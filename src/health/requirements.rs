@@ -4,27 +4,32 @@
 //! The steps check the other requirements while they plan: host names, disks, the distribution and
 //! the CPU architecture.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use serde::Serialize;
 
 use super::preflight::CheckName;
+use crate::fact::package_offers::PackageOffers;
 use crate::fact::reachability::{PortReachability, ReachabilityByTarget};
 use crate::fact::requirements::{Interference, RequirementFacts};
 use crate::fact::system::{SelinuxState, SystemFacts};
 use crate::inventory::layout::high_availability::is_witness;
 use crate::inventory::layout::moosefs::port_for_chunkservers;
 use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::step::StepView;
 use crate::step::os::firewall::required_openings;
+use crate::step::os::package::{can_install, missing_moosefs_packages};
+use crate::step::os::repository::package_source_name;
 
 /// The checks that can refuse a new cluster, unless the operator accepts them.
-pub const BLOCKING_CHECKS: [CheckName; 5] = [
+pub const BLOCKING_CHECKS: [CheckName; 6] = [
     CheckName::Programs,
     CheckName::Kernel,
     CheckName::FreeSpace,
     CheckName::Addresses,
     CheckName::Ports,
+    CheckName::Packages,
 ];
 const MIN_FREE_MIB: u64 = 200;
 /// mfsmaster allocates 210 MB for an empty file system, and so does the trial of its configuration.
@@ -346,18 +351,66 @@ fn describe_interference(node: &Node, interference: Interference) -> UnmetRequir
 
 /// Reports the ports that `node` could not reach. A refused connection passes, because nothing
 /// listens yet.
-pub fn check_ports(node: &Node, attempts: &ReachabilityByTarget) -> Option<UnmetRequirement> {
-    let blocked = attempts.iter().filter(|(_, result)| {
-        matches!(result, PortReachability::Timeout | PortReachability::Unreachable)
-    });
-    let blocked: Vec<String> =
-        blocked.map(|((address, port), _)| format!("{address}:{port}")).collect();
-    let fix = "open these ports in the firewalls on both nodes and between them (`mfsctl docs \
-               ports`)";
-    let found = format!("the node cannot connect to {}", blocked.join(", "));
-    (!blocked.is_empty()).then(|| {
-        UnmetRequirement::warning(CheckName::Ports, &node.name, found, fix).blocking_if(true)
-    })
+pub fn check_ports(node: &Node, attempts: &ReachabilityByTarget) -> Vec<UnmetRequirement> {
+    const OPEN_PORTS: &str =
+        "open these ports in the firewalls on both nodes and between them (`mfsctl docs ports`)";
+
+    let report = |result: PortReachability, cause: &str, fix: String| {
+        let targets = attempts.iter().filter(|(_, actual)| **actual == result);
+        let targets =
+            Vec::from_iter(targets.map(|((address, port), _)| format!("{address}:{port}")));
+        let found = format!("the node cannot connect to {}: {cause}", targets.join(", "));
+        let unmet = UnmetRequirement::warning(CheckName::Ports, &node.name, found, fix);
+        (!targets.is_empty()).then(|| unmet.blocking_if(true))
+    };
+
+    let after_timeout =
+        format!("if one of the machines is overloaded, try again later; otherwise {OPEN_PORTS}");
+    let timed_out = report(PortReachability::Timeout, "timed out", after_timeout);
+    let rejected =
+        report(PortReachability::Unreachable, "rejected, or no route", OPEN_PORTS.into());
+    timed_out.into_iter().chain(rejected).collect()
+}
+
+/// Reports if the node cannot get its missing MooseFS packages. `offers` is the answer of the
+/// inventory's package source, or the reason why there is none.
+pub fn check_package_offers(
+    view: &StepView,
+    offers: Result<PackageOffers, String>,
+) -> Option<UnmetRequirement> {
+    let found = match offers {
+        Ok(offers) => describe_unoffered_packages(view, &offers)?,
+        Err(reason) => reason,
+    };
+
+    let fix = "set `moosefs.version` and `repositories.moosefs` to what the node can install \
+               (`mfsctl docs where packages come from`)";
+    let unmet = UnmetRequirement::warning(CheckName::Packages, &view.node.name, found, fix);
+    Some(unmet.blocking_if(true))
+}
+
+/// Names the missing packages that cannot be installed, and the releases that would be installed
+/// instead. Returns `None` if there are none.
+fn describe_unoffered_packages(view: &StepView, offers: &PackageOffers) -> Option<String> {
+    let mut unoffered = missing_moosefs_packages(view);
+    unoffered.retain(|choice| !choice.split('|').any(|name| can_install(view, offers, name)));
+    if unoffered.is_empty() {
+        return None;
+    }
+
+    let names = unoffered.iter().flat_map(|choice| choice.split('|'));
+    let others = BTreeSet::from_iter(names.flat_map(|name| offers.eligible_releases(name)));
+    let instead = if others.is_empty() {
+        String::new()
+    } else {
+        format!("; it would get {}", Vec::from_iter(others).join(" or "))
+    };
+    Some(format!(
+        "the node cannot get {} of MooseFS {} from {}{instead}",
+        unoffered.join(", ").replace('|', " or "),
+        view.cluster.moosefs.version.as_str(),
+        package_source_name(&view.cluster.repositories.moosefs)
+    ))
 }
 
 /// Warns if two clocks certainly differ too much. `offsets` holds the range in which each node's

@@ -5,7 +5,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use super::model::{MAX_WITNESSES, NodeRole, SUGGESTED_WITNESSES};
+use ipnet::Ipv4Net;
+
+use super::model::{MAX_WITNESSES, MooseFsSource, NodeRole, SUGGESTED_WITNESSES, VersionLine};
 use super::rule;
 
 /// The host name of the virtual IP, unless the inventory gives another.
@@ -23,10 +25,25 @@ pub struct StarterInventory {
     pub user: Option<String>,
     /// The metadata disk of both masters, or `None` if each names its own.
     pub disk: Option<String>,
+    pub packages: PackageChoice,
     /// Masters, which are metaloggers too.
     pub masters: Vec<StarterNode>,
     pub chunkservers: Vec<StarterNode>,
     pub clients: Vec<StarterNode>,
+}
+
+/// The MooseFS version line of a new inventory, and its source, which is no mirror.
+#[derive(Debug, Clone)]
+pub struct PackageChoice {
+    pub line: VersionLine,
+    pub source: MooseFsSource,
+}
+
+impl Default for PackageChoice {
+    /// Returns what an inventory without these keys means.
+    fn default() -> Self {
+        Self { line: VersionLine::V3, source: MooseFsSource::Official }
+    }
 }
 
 /// A node of a new inventory.
@@ -35,6 +52,8 @@ pub struct StarterNode {
     pub name: String,
     /// Its address, where it is known.
     pub address: Option<Ipv4Addr>,
+    /// The prefix length of its network, where it is known.
+    pub prefix: Option<u8>,
     /// Its roles, or empty for the default roles of the list that it is in.
     pub roles: BTreeSet<NodeRole>,
     /// Further keys of the node in YAML, such as `ssh: {port: 2222}`.
@@ -47,6 +66,7 @@ impl StarterNode {
         Self {
             name: name.into(),
             address: Some(address),
+            prefix: None,
             roles: BTreeSet::new(),
             extra_keys: Vec::new(),
         }
@@ -93,6 +113,7 @@ impl Default for StarterInventory {
             prefix: 24,
             user: Some("root".to_owned()),
             disk: Some("/dev/sdb".to_owned()),
+            packages: PackageChoice::default(),
             masters: nodes(&[("node1", 41), ("node2", 42)]),
             chunkservers: nodes(&[("node3", 43), ("node4", 44), ("node5", 45)]),
             clients: nodes(&[("node6", 11), ("node7", 12), ("node8", 13)]),
@@ -101,11 +122,14 @@ impl Default for StarterInventory {
 }
 
 impl StarterInventory {
+    fn nodes(&self) -> impl Iterator<Item = &StarterNode> {
+        [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten()
+    }
+
     /// Returns a message about the first invalid name or disk, or about a duplicate name or
     /// address. Returns `None` if there is no problem.
     pub fn find_problem(&self) -> Option<String> {
-        let nodes: Vec<&StarterNode> =
-            [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten().collect();
+        let nodes: Vec<&StarterNode> = self.nodes().collect();
         let describe = |label: &str, text: &str, result: rule::ValidationResult| {
             result.err().map(|rule| format!("{label} {text:?}: {rule}"))
         };
@@ -144,8 +168,7 @@ impl StarterInventory {
 
     /// Returns the host name of the virtual IP, which no node may have.
     pub fn vip_name(&self) -> &'static str {
-        let mut nodes = [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten();
-        if nodes.any(|node| node.name.eq_ignore_ascii_case(DEFAULT_VIP_NAME)) {
+        if self.nodes().any(|node| node.name.eq_ignore_ascii_case(DEFAULT_VIP_NAME)) {
             "mfsvip"
         } else {
             DEFAULT_VIP_NAME
@@ -164,6 +187,11 @@ impl StarterInventory {
             Some(disk) => format!("masters:\n  disk: {disk}\n"),
             None => "# The disk is set for each master under `nodes`.\n".to_owned(),
         };
+        let version = self.packages.line.as_str();
+        let source = match self.packages.source {
+            MooseFsSource::Distribution => "distribution   # or official",
+            _ => "official       # or distribution",
+        };
         let mut text = format!(
             "# A MooseFS cluster, as mfsctl provisions and runs it.\n\
              # Check it:   mfsctl -i THIS_FILE inventory check\n\
@@ -180,30 +208,18 @@ impl StarterInventory {
              # An empty disk on both masters, for the metadata. DRBD mirrors it.\n\
              {disk}\n\
              drbd:\n  secret: {drbd}\n\n\
-             moosefs:\n  version: \"3.0\"          # 2.0, 3.0 or 4\n  auth: {auth}\n\n\
+             moosefs:\n  version: \"{version}\"          # 2.0, 3.0 or 4\n  auth: {auth}\n\n\
              # Chunkservers act as witnesses: if the masters lose contact, only the master with \
              quorum may serve.\n\
              ha:\n  witness_secret: {witness}\n{witnesses}\n\
-             repositories:\n  moosefs: official       # or distribution, or {{mirror: {{url: …, \
+             repositories:\n  moosefs: {source}, or {{mirror: {{url: …, \
              key: !file key.asc}}}}\n\n\
              # Who may mount what. `.` is the trash. Without a password everybody in the network \
              may mount it.\n\
              exports:\n"
         );
 
-        text.push_str("  - {network: \"*\", path: /, options: [rw, alldirs, maproot=0]}\n");
-        if let Some(StarterNode { name, address: Some(address), .. }) =
-            self.clients.first().or(self.chunkservers.first())
-        {
-            let _ = writeln!(
-                text,
-                "  # Quotas, storage classes and protection can only be changed with `admin`. \
-                 mfsctl does it through {name}.\n\u{20} - {{network: {address}, path: /, options: \
-                 [rw, alldirs, maproot=0, admin]}}"
-            );
-        }
-
-        text.push_str("  - {network: \"*\", path: ., options: [rw]}\n");
+        text.push_str(&self.render_exports());
         text.push_str(
             "\n\
              # Directories for the chunks, ideally one per disk, e.g. {path: /mnt/mfs1, device: \
@@ -228,6 +244,51 @@ impl StarterInventory {
              nodes:\n",
         );
         text + &self.render_nodes()
+    }
+
+    /// Renders the entries of `exports`, which admit the cluster's own networks.
+    fn render_exports(&self) -> String {
+        let networks = self.exported_networks();
+        let export_to_networks = |path: &str, options: &str| -> String {
+            let line = |network| {
+                format!("  - {{network: {network}, path: {path}, options: [{options}]}}\n")
+            };
+            networks.iter().map(line).collect()
+        };
+
+        let mut text = export_to_networks("/", "rw, alldirs, maproot=0");
+        if let Some(StarterNode { name, address: Some(address), .. }) =
+            self.clients.first().or(self.chunkservers.first())
+        {
+            let _ = writeln!(
+                text,
+                "  # Quotas, storage classes and protection can only be changed with `admin`. \
+                 mfsctl does it through {name}.\n\u{20} - {{network: {address}, path: /, options: \
+                 [rw, alldirs, maproot=0, admin]}}"
+            );
+        }
+        text + &export_to_networks(".", "rw")
+    }
+
+    /// Returns the networks of the nodes and of the virtual IP, from which the active master
+    /// connects. A node whose network is unknown stands for itself. Without any address, the one
+    /// entry is empty, for the operator to fill in.
+    fn exported_networks(&self) -> Vec<String> {
+        let nodes =
+            self.nodes().filter_map(|node| Some((node.address?, node.prefix.unwrap_or(32))));
+        let vip = self.vip.map(|vip| (vip, self.prefix));
+        let networks =
+            nodes.chain(vip).filter_map(|(address, prefix)| Ipv4Net::new(address, prefix).ok());
+
+        let networks = Ipv4Net::aggregate(&networks.map(|network| network.trunc()).collect());
+        if networks.is_empty() {
+            return vec![String::new()];
+        }
+        let format = |network: &Ipv4Net| match network.prefix_len() {
+            32 => network.addr().to_string(),
+            _ => network.to_string(),
+        };
+        networks.iter().map(format).collect()
     }
 
     /// Renders the value of `vip`: only the address, or a mapping if the name or the prefix is not
@@ -258,7 +319,7 @@ impl StarterInventory {
             (&self.chunkservers, "chunkserver"),
             (&self.clients, "client"),
         ] {
-            for StarterNode { name, address, roles, extra_keys } in nodes {
+            for StarterNode { name, address, roles, extra_keys, .. } in nodes {
                 let address =
                     address.map(|address| format!("address: {address}, ")).unwrap_or_default();
                 let roles = if roles.is_empty() {
@@ -271,5 +332,43 @@ impl StarterInventory {
             }
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inventory::parse_inventory_text;
+
+    /// Returns the network and the path of each export that the rendered inventory has.
+    fn rendered_exports(starter: &StarterInventory) -> Vec<String> {
+        let text = starter.render(&[generate_secret(), generate_secret(), generate_secret()]);
+        let exports = parse_inventory_text("new", &text).unwrap().cluster.exports;
+        exports.iter().map(|export| format!("{} {}", export.network, export.path)).collect()
+    }
+
+    #[test]
+    fn exports_admit_the_network_of_the_virtual_ip() {
+        let exports = rendered_exports(&StarterInventory::default());
+
+        assert_eq!(exports, ["172.16.0.0/24 /", "172.16.0.11 /", "172.16.0.0/24 ."]);
+    }
+
+    #[test]
+    fn exports_admit_the_nodes_in_other_networks() {
+        let mut starter = StarterInventory::default();
+        starter.clients[1].address = Some([10, 1, 2, 3].into());
+        starter.clients[1].prefix = Some(16);
+        starter.clients[2].address = Some([192, 0, 2, 7].into());
+
+        assert_eq!(starter.exported_networks(), ["10.1.0.0/16", "172.16.0.0/24", "192.0.2.7"]);
+    }
+
+    #[test]
+    fn exports_admit_a_virtual_ip_without_a_network() {
+        let vip = Some([192, 0, 2, 9].into());
+        let starter = StarterInventory { vip, prefix: 32, ..StarterInventory::default() };
+
+        assert!(rendered_exports(&starter).contains(&"192.0.2.9 /".to_owned()));
     }
 }

@@ -11,7 +11,9 @@ use crate::fact::block::{self, BlockDeviceFacts, DeviceScan};
 use crate::fact::disk::{self, DiscoveredDisk, DiskOrigin};
 use crate::fact::network::{self, InterfaceAddress};
 use crate::fact::network_location::{self, NetworkLocation};
-use crate::fact::system;
+use crate::fact::package::{self, PackageFacts};
+use crate::fact::system::{self, OsRelease};
+use crate::fact::unmanaged::source_build::PROGRAM_PACKAGES;
 use crate::inventory::model::{MIN_VOLUME_BYTES, Node, NodeSshConfig};
 use crate::plural::format_count;
 
@@ -20,8 +22,9 @@ use crate::plural::format_count;
 pub struct DiscoveredMachine {
     /// The output of `uname -n`.
     pub hostname: String,
-    /// The display name of its operating system.
-    pub system: String,
+    pub os: OsRelease,
+    /// Its MooseFS packages.
+    pub packages: PackageFacts,
     /// Its addresses, except loopback and link-local ones.
     pub addresses: Vec<InterfaceAddress>,
     pub place: NetworkLocation,
@@ -55,7 +58,7 @@ pub fn bare_node(name: &str, ssh: NodeSshConfig) -> Node {
     }
 }
 
-/// Collects the name, addresses and disks of a machine in two round trips, without changing
+/// Collects the name, system, addresses and disks of a machine in two round trips, without changing
 /// anything.
 pub fn discover_machine(
     node: &Node,
@@ -67,6 +70,7 @@ pub fn discover_machine(
         transport,
         &[
             system::system_probe(&[]),
+            package::package_probe(&PROGRAM_PACKAGES.map(|(_, name)| name.to_owned())),
             disk::disk_probe(),
             network::network_probe(),
             network_location::network_location_probe(),
@@ -75,6 +79,8 @@ pub fn discover_machine(
     )?;
 
     let system = system::parse_system(output_text(&outputs, "system")).map_err(with_node_name)?;
+    let packages =
+        package::parse_packages(output_text(&outputs, "packages")).map_err(with_node_name)?;
     let disks = disk::parse_disks(output_text(&outputs, "disks")).map_err(with_node_name)?;
     let network =
         network::parse_network(output_text(&outputs, "network")).map_err(with_node_name)?;
@@ -93,7 +99,8 @@ pub fn discover_machine(
         block::parse_block_devices(output_text(&outputs, "block")).map_err(with_node_name)?;
     Ok(DiscoveredMachine {
         hostname: system.hostname,
-        system: system.os.pretty,
+        os: system.os,
+        packages,
         addresses: network
             .addresses
             .into_iter()
@@ -193,7 +200,7 @@ mod tests {
             &mut LocalTransport::new("here"),
         )
         .unwrap();
-        assert!(!machine.hostname.is_empty() && !machine.system.is_empty());
+        assert!(!machine.hostname.is_empty() && !machine.os.pretty.is_empty());
         assert!(machine.addresses.iter().all(|a| !a.address.is_loopback()));
     }
 

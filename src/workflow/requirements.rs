@@ -10,9 +10,13 @@ use remote::Transport;
 
 use super::observe::unix_time_now;
 use super::operation::Operation;
+use super::package_offers::query_package_offers;
 use crate::error::{Error, Result};
 use crate::fact::ha_agent::configured_vip;
-use crate::fact::reachability::{parse_reachability, reachability_probe, reachability_timeout};
+use crate::fact::reachability::{
+    PortReachability, ReachabilityByTarget, parse_reachability, patient_reachability_probe,
+    reachability_probe, reachability_timeout,
+};
 use crate::fact::requirements::{RequirementFacts, parse_requirements, requirements_probe};
 use crate::fact::{FactError, ShellProbe};
 use crate::health::preflight::CheckName;
@@ -20,7 +24,9 @@ use crate::health::requirements::{self, UnmetRequirement};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::ClusterPlan;
 use crate::plural::format_count;
-use crate::step::{ClusterState, facts_of};
+use crate::step::os::package::missing_moosefs_packages;
+use crate::step::os::repository::OfferQuery;
+use crate::step::{ClusterState, RunOptions, StepView, facts_of};
 use crate::survey::run_probes;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -72,6 +78,8 @@ impl RequirementReport {
         unmet.extend(requirements::check_clocks(&clock_offsets));
         let [ports, postponed_ports] = ports_to_try(cluster, state, plan);
         unmet.extend(try_ports(operation, &ports));
+        unmet.extend(check_package_sources(operation, state, plan));
+
         let is_new_cluster = state.values().flatten().all(|facts| configured_vip(facts).is_none());
         unmet.iter_mut().for_each(|requirement| {
             requirement.blocks &= is_new_cluster && !accepted.contains(&requirement.name)
@@ -113,6 +121,19 @@ impl RequirementReport {
         )))
     }
 
+    /// Fails if a node cannot get its packages, unless that check is `accepted`. In an existing
+    /// cluster, this refuses only a dry run: a real run still completes the other nodes.
+    pub fn ensure_packages_offered(&self, accepted: &[CheckName]) -> Result<()> {
+        let lacking = self.unmet.iter().filter(|unmet| unmet.name == CheckName::Packages);
+        let nodes = Vec::from_iter(lacking.map(|unmet| unmet.node.as_str()));
+        if nodes.is_empty() || accepted.contains(&CheckName::Packages) {
+            return Ok(());
+        }
+
+        let message = format!("the packages cannot be installed on {}", nodes.join(", "));
+        Err(Error::refused(message).hint("fix what is shown above"))
+    }
+
     /// Tries the ports that the run has opened in a firewall, and warns about those that are still
     /// blocked.
     pub fn check_opened_ports(&self, operation: &mut Operation) {
@@ -148,6 +169,36 @@ fn probe_node(
     let facts = run_probe(node, transport, probe, PROBE_TIMEOUT, parse_requirements)?;
     let offset = facts.clock - unix_time_now()..=facts.clock + 1.0 - sent_at;
     Ok((facts, offset))
+}
+
+/// Asks the inventory's package source on each node on which the plan installs MooseFS.
+fn check_package_sources(
+    operation: &mut Operation,
+    state: &ClusterState,
+    plan: &ClusterPlan,
+) -> Vec<UnmetRequirement> {
+    let cluster = operation.cluster;
+    let options = RunOptions::default();
+    let view_of = |name: &str| {
+        let (node, facts) = (cluster.node(name)?, facts_of(state, name)?);
+        Some(StepView::outside_plan(cluster, node, facts, state, &options))
+    };
+    let lacks_moosefs = |name: &String| {
+        view_of(name).is_some_and(|view| !missing_moosefs_packages(&view).is_empty())
+    };
+    let installing = plan.hosts.iter().filter(|host| host.has_work_in_step("packages"));
+    let nodes = installing.map(|host| host.node.clone()).filter(lacks_moosefs).collect();
+
+    let answers = operation.fleet.query_hosts(&nodes, |node, transport| {
+        let view = view_of(&node.name).ok_or("the node was not surveyed")?;
+        let missing = missing_moosefs_packages(&view);
+        let packages = Vec::from_iter(missing.iter().flat_map(|choice| choice.split('|')));
+        query_package_offers(transport, OfferQuery::from_view(&view, &packages))
+    });
+
+    let check =
+        |(name, offers): (String, _)| requirements::check_package_offers(&view_of(&name)?, offers);
+    answers.into_iter().filter_map(check).collect()
 }
 
 /// Returns the ports to try before the run and after it. Only connections from or to a node that
@@ -189,22 +240,35 @@ fn try_ports(operation: &mut Operation, ports: &PortsBySource) -> Vec<UnmetRequi
     let answers =
         operation.fleet.query_hosts(&ports.keys().cloned().collect(), |node, transport| {
             let targets = ports.get(&node.name).map(Vec::as_slice).unwrap_or_default();
-            let attempts = run_probe(
-                node,
-                transport,
-                reachability_probe(targets),
-                reachability_timeout(targets.len()),
-                parse_reachability,
-            )?;
-            Ok(requirements::check_ports(node, &attempts))
+            Ok(requirements::check_ports(node, &connect_to(node, transport, targets)?))
         });
 
     answers
         .into_iter()
-        .filter_map(|(name, answer)| {
-            answer.unwrap_or_else(|reason| Some(probe_failure(&name, &reason)))
+        .flat_map(|(name, answer)| {
+            answer.unwrap_or_else(|reason| vec![probe_failure(&name, &reason)])
         })
         .collect()
+}
+
+/// Connects from `node` to each target. Those that time out get a second, longer attempt, so that a
+/// slow machine is not taken for a firewall.
+fn connect_to(
+    node: &Node,
+    transport: &mut dyn Transport,
+    targets: &[(Ipv4Addr, u16)],
+) -> std::result::Result<ReachabilityByTarget, String> {
+    let timeout = reachability_timeout(targets.len());
+    let mut attempts =
+        run_probe(node, transport, reachability_probe(targets), timeout, parse_reachability)?;
+
+    let silent = attempts.iter().filter(|(_, result)| **result == PortReachability::Timeout);
+    let silent = Vec::from_iter(silent.map(|(target, _)| *target));
+    if !silent.is_empty() {
+        let (probe, timeout) = patient_reachability_probe(&silent);
+        attempts.extend(run_probe(node, transport, probe, timeout, parse_reachability)?);
+    }
+    Ok(attempts)
 }
 
 fn run_probe<T>(

@@ -11,7 +11,9 @@ use crate::operations::{
     chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, instances,
     job_commands, reboot, returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
-use crate::platforms::{cgroup_v1, lived_in, routed_vip, selinux, servers, ubuntu_tools};
+use crate::platforms::{
+    cgroup_v1, lived_in, official_repository, routed_vip, selinux, servers, ubuntu_tools,
+};
 use crate::provisioning::{
     adopt, adopt_drbd, adopt_managers, adopt_plain, bad_environment, cluster_removal, config_trial,
     convert, guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
@@ -47,6 +49,11 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ),
     ScenarioGroup::new("readme-debian-13", inventory!("readme"), &[readme::SCENARIOS])
         .variant("trixie"),
+    ScenarioGroup::new(
+        "official-repository",
+        inventory!("official"),
+        &[official_repository::SCENARIOS],
+    ),
     ScenarioGroup::new(
         "interrupted-provision",
         SMALL,

@@ -4,6 +4,7 @@
 pub mod cluster;
 mod declared_files;
 mod lab_cache;
+mod stock_servers;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};

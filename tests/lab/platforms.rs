@@ -2,6 +2,7 @@
 
 pub mod cgroup_v1;
 pub mod lived_in;
+pub mod official_repository;
 pub mod routed_vip;
 pub mod selinux;
 pub mod servers;

@@ -199,6 +199,11 @@ impl Lab {
         &self.dir
     }
 
+    /// Returns the directory that the package server serves.
+    pub fn repository_dir(&self) -> &Path {
+        &self.record.repository
+    }
+
     /// Returns the path of the inventory from which the lab was created. [`overlay_path`] has the
     /// settings that go on top of it.
     pub fn inventory_file(&self) -> PathBuf {

@@ -13,12 +13,13 @@ use crate::health::unmanaged::source_builds::{ReleaseLimits, choose_version};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::step::lifecycle::source_build::{PackageMove, PackageMoves, restart_metalogger_action};
-use crate::step::os::repository::{list_offers_action, version_prefix};
+use crate::step::os::repository::{OfferQuery, version_prefix};
 use crate::step::{ClusterState, RunOptions, StepRefusal, StepView, facts_of};
 use crate::workflow::change;
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished_error;
-use crate::workflow::single_action::{capture_output, execute_on_connection};
+use crate::workflow::package_offers::query_package_offers;
+use crate::workflow::single_action::capture_output;
 
 /// The examined machines, by the names of their nodes.
 pub type MachinesByNode<'a> = BTreeMap<&'a str, &'a UnmanagedMachine>;
@@ -115,6 +116,8 @@ fn query_offers(
     state: &ClusterState,
     nodes: &BTreeSet<String>,
 ) -> Result<BTreeMap<String, Vec<String>>> {
+    const PACKAGE: &str = "moosefs-client";
+
     let cluster = operation.cluster;
     let answers = operation.fleet.query_hosts(nodes, |node, transport| {
         let facts = facts_of(state, &node.name).ok_or(format!("{} was not examined", node.name))?;
@@ -124,10 +127,10 @@ fn query_offers(
         }
 
         let options = RunOptions::default();
-        let action =
-            list_offers_action(&StepView::outside_plan(cluster, node, facts, state, &options))
-                .map_err(|refusal| format!("{}: {}", refusal.found, refusal.fix))?;
-        Ok(execute_on_connection(node, transport, &action)?.lines().map(str::to_owned).collect())
+        let view = StepView::outside_plan(cluster, node, facts, state, &options);
+        let offers = query_package_offers(transport, OfferQuery::from_view(&view, &[PACKAGE]))
+            .map_err(|reason| format!("{}: {reason}", node.name))?;
+        Ok(offers.versions(PACKAGE).to_vec())
     });
 
     let refuse = |reason: String| Error::refused(operation.masker.mask(&reason));

@@ -127,7 +127,8 @@ mod tests {
         };
         let mut machine = DiscoveredMachine {
             hostname: "a".to_owned(),
-            system: String::new(),
+            os: Default::default(),
+            packages: Default::default(),
             addresses: vec![
                 address("docker0", [172, 17, 0, 1], 16),
                 address("eth0", [10, 0, 0, 10], 24),

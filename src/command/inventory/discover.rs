@@ -3,6 +3,7 @@
 
 mod host;
 mod overview;
+mod packages;
 mod roles;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use ipnet::Ipv4Net;
 
 use self::host::{AssignedHost, DiscoveredHost, is_valid_node_name};
 use self::overview::print_discovered_hosts;
+use self::packages::choose_packages;
 use self::roles::assign_roles;
 use super::address::{self, AddressReason, is_in_same_network};
 use super::flags::InventoryInitArgs;
@@ -32,8 +34,8 @@ use crate::workflow::new_inventory::{examine_machines, ssh_inventory_entries};
 use crate::workflow::prompt::prompt_with_default;
 use crate::workflow::vip_probe::run_arp_probe;
 
-/// Inspects the machines named in `args`, assigns their roles, addresses and disks, and returns the
-/// description from which a new inventory is rendered.
+/// Inspects the machines named in `args`, chooses their roles, addresses, disks and packages, and
+/// returns the description from which a new inventory is rendered.
 ///
 /// On a terminal it prompts for what the flags leave open. Refuses if another host already uses the
 /// virtual IP.
@@ -53,7 +55,8 @@ pub fn discover_inventory(
     check_unique_host_names(hosts.iter().map(|host| (host.name(), host)))?;
 
     let interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
-    let [masters, chunkservers, clients] = assign_roles(args, &hosts, interactive)?;
+    let roles = assign_roles(args, &hosts, interactive)?;
+    let [masters, chunkservers, clients] = &roles;
     check_unique_host_names(masters.iter().map(|master| (master.name.as_str(), master.host)))?;
 
     let vip = match args.vip.map(|vip| vip.address) {
@@ -61,14 +64,14 @@ pub fn discover_inventory(
         None => prompt_for_vip(&masters[0], interactive)?,
     };
 
-    let prefix = vip_prefix_length(&masters, vip)?;
+    let prefix = vip_prefix_length(masters, vip)?;
     ensure_passed_or_accepted(
-        &probe_vip(context, &masters, vip)?.to_check_result(vip, "inventory init"),
+        &probe_vip(context, masters, vip)?.to_check_result(vip, "inventory init"),
         &accepted,
     )?;
 
     let (storing_masters, chunkservers): (Vec<AssignedHost>, Vec<AssignedHost>) =
-        chunkservers.into_iter().partition(|chunkserver| {
+        chunkservers.iter().cloned().partition(|chunkserver| {
             masters.iter().any(|master| std::ptr::eq(master.host, chunkserver.host))
         });
     let mut guessed = BTreeMap::new();
@@ -79,10 +82,10 @@ pub fn discover_inventory(
             .collect::<Result<Vec<_>>>()
     };
 
-    let mut master_members = members(&masters, false)?;
+    let mut master_members = members(masters, false)?;
     let chunkservers = members(&chunkservers, true)?;
-    let clients = members(&clients, false)?;
-    for (member, master) in master_members.iter_mut().zip(&masters) {
+    let clients = members(clients, false)?;
+    for (member, master) in master_members.iter_mut().zip(masters) {
         let metadata_disk = choose_metadata_disk(master.host, args, interactive)?;
         if args.disk.is_none() {
             member.extra_keys.push(format!("storage: {{disk: {metadata_disk}}}"));
@@ -105,6 +108,7 @@ pub fn discover_inventory(
         prefix,
         user: None,
         disk: args.disk.clone(),
+        packages: choose_packages(context, &roles)?,
         masters: master_members,
         chunkservers,
         clients,
@@ -227,6 +231,7 @@ fn build_member(
     let (chosen_address, reason) = address::choose_address(&host.machine, *address, Some(vip))?;
     guessed.entry(reason).or_default().push(format!("{name} is {}", chosen_address.address));
     let mut member = StarterNode::new(name, chosen_address.address);
+    member.prefix = Some(chosen_address.prefix);
     let ssh_settings = ssh_inventory_entries(&host.ssh, Some(chosen_address.address));
     if !ssh_settings.is_empty() {
         member.extra_keys.push(format!("ssh: {{{}}}", ssh_settings.join(", ")));
@@ -338,7 +343,8 @@ mod tests {
             ssh: parse_ssh_destination(host_arg).unwrap(),
             machine: DiscoveredMachine {
                 hostname: name.to_owned(),
-                system: "Debian".to_owned(),
+                os: Default::default(),
+                packages: Default::default(),
                 addresses: vec![address("eth0", 0), address("eth1", 1)],
                 place: NetworkLocation {
                     ssh_address: Some(Ipv4Addr::new(10, 1, 0, last_octet)),

@@ -15,7 +15,7 @@ use crate::inventory::foreign::{
 };
 use crate::inventory::model::{NodeRole, NodeSshConfig};
 use crate::inventory::parse_inventory_text;
-use crate::inventory::starter::{DEFAULT_VIP_NAME, StarterInventory, StarterNode};
+use crate::inventory::starter::{DEFAULT_VIP_NAME, PackageChoice, StarterInventory, StarterNode};
 use crate::inventory::suggest::format_word_list;
 use crate::inventory::workstation::read_inventory_file;
 use crate::plural::format_count;
@@ -71,6 +71,7 @@ pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<Starter
         vip: args.vip.map(|vip| vip.address).or(listed_vip),
         prefix: prefix.unwrap_or(24),
         disk: args.disk.clone(),
+        packages: PackageChoice::default(),
         masters: members(|roles| roles.contains(&NodeRole::Master)),
         chunkservers: members(|roles| {
             !roles.contains(&NodeRole::Master)
@@ -268,5 +269,11 @@ fn build_imported_member(machine: &ImportedMachine, has_shared_user: bool) -> St
     }
     let more =
         if keys.is_empty() { Vec::new() } else { vec![format!("ssh: {{{}}}", keys.join(", "))] };
-    StarterNode { name: machine.name.clone(), address: machine.address, roles, extra_keys: more }
+    StarterNode {
+        name: machine.name.clone(),
+        address: machine.address,
+        prefix: machine.prefix,
+        roles,
+        extra_keys: more,
+    }
 }

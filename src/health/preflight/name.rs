@@ -255,6 +255,9 @@ check_names! {
     Ports = "ports":
         "Each node must be able to reach the TCP ports that its roles use on other nodes. A \
          refused connection passes, because the service may not be listening yet.",
+    Packages = "packages":
+        "The inventory's package source must offer the missing MooseFS packages of each node, in \
+         the inventory's version line.",
     Clocks = "clocks": "The clocks of any two nodes should differ by at most 2 seconds. This check \
                         only warns.",
     OtherSoftware = "other-software":

@@ -9,6 +9,7 @@ use crate::fact::HostFacts;
 use crate::fact::distribution::{DrbdModuleSource, ELREPO_DRBD_9X, ELREPO_DRBD_84, ELREPO_DRBD_90};
 use crate::fact::drbd_versions::{INCOMPATIBILITY_REMEDY, incompatible_releases};
 use crate::fact::package::PolicyRcState;
+use crate::fact::package_offers::PackageOffers;
 use crate::fact::release;
 use crate::fact::system::{InitSystem, PackageFamily};
 use crate::inventory::layout::storage::{
@@ -416,6 +417,24 @@ pub fn required_packages(view: &StepView) -> Vec<String> {
         names.extend(distribution.fastest_mirror_package);
     }
     names.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns those of the [required packages](required_packages) that are MooseFS's and not installed.
+pub fn missing_moosefs_packages(view: &StepView) -> Vec<String> {
+    let mut packages = required_packages(view);
+    packages.retain(|name| name.starts_with("moosefs-") && !view.facts.packages.is_installed(name));
+    packages
+}
+
+/// Returns whether the installation would get `package` of the inventory's version line from these
+/// offers. It asks for the masters' release first, whichever version apt prefers.
+pub fn can_install(view: &StepView, offers: &PackageOffers, package: &str) -> bool {
+    let prefix = version_prefix(view.cluster.moosefs.version);
+    let of_masters = installed_master_release(view).map(|(_, release)| release);
+    let is_of_masters = |version: &String| Some(release::upstream_version(version)) == of_masters;
+
+    offers.release_to_install(package, prefix).is_some()
+        || offers.versions(package).iter().any(is_of_masters)
 }
 
 /// Returns the packages of MooseFS's web monitor. From 4.57.7 on, `moosefs-gui` replaces the two

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use self::apt::apt_repository_actions;
 pub use self::apt::pending_apt_sources_list;
-pub use self::offers::list_offers_action;
+pub use self::offers::OfferQuery;
 use self::rpm::{official_repo_file_url, rpm_repository_actions};
 use crate::fact::release;
-use crate::fact::system::PackageFamily;
+use crate::fact::system::{OsRelease, PackageFamily};
 use crate::inventory::model::{MooseFsSource, NodeRole, VersionLine};
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
@@ -49,7 +49,8 @@ fn reason_to_skip_client(view: &StepView) -> Option<String> {
     if !is_client || !is_rpm || view.cluster.repositories.moosefs != MooseFsSource::Official {
         return None;
     }
-    let no_repository = official_repo_file_url(view).err()?;
+    let no_repository =
+        official_repo_file_url(&view.facts.system.os, view.cluster.moosefs.version).err()?;
     let installed = release::upstream_version(view.facts.packages.version("moosefs-client")?);
     let is_older =
         release::compare_versions(installed, version_prefix(view.cluster.moosefs.version))
@@ -68,32 +69,40 @@ pub(in crate::step) fn repository_actions(view: &StepView) -> Result<Vec<HostAct
 
 /// Returns the node's package manager family, or refuses if its system is unsupported.
 pub fn package_family(view: &StepView) -> Result<PackageFamily, StepRefusal> {
-    let os = &view.facts.system.os;
+    supported_family(&view.node.name, &view.facts.system.os)
+}
+
+fn supported_family(node: &str, os: &OsRelease) -> Result<PackageFamily, StepRefusal> {
     os.family().ok_or_else(|| StepRefusal {
         found: format!(
-            "{} runs {}, which mfsctl does not support",
-            view.node.name,
+            "{node} runs {}, which mfsctl does not support",
             if os.pretty.is_empty() { "an unnamed system" } else { &os.pretty }
         ),
         fix: "use Debian, Ubuntu, or Enterprise Linux (RHEL, Rocky Linux, AlmaLinux)".to_owned(),
     })
 }
 
-/// Describes where MooseFS's packages come from, as the message of a step that has nothing to do.
-fn describe_package_source(view: &StepView) -> String {
-    match &view.cluster.repositories.moosefs {
-        MooseFsSource::Official => "the official MooseFS repository is set up".to_owned(),
-        MooseFsSource::Distribution => "packages come from the distribution".to_owned(),
-        MooseFsSource::Mirror(mirror) => {
-            format!("{} is set up", url_without_credentials(&mirror.url))
-        }
+/// Names a package source for the operator.
+pub fn package_source_name(source: &MooseFsSource) -> String {
+    match source {
+        MooseFsSource::Official => "the official MooseFS repository".to_owned(),
+        MooseFsSource::Distribution => "the distribution".to_owned(),
+        MooseFsSource::Mirror(mirror) => url_without_credentials(&mirror.url),
     }
 }
 
-/// Builds the refusal for a system that has no official repository of the inventory's version line.
-fn no_official_repository_refusal(view: &StepView) -> StepRefusal {
-    let line = view.cluster.moosefs.version.as_str();
-    let system = &view.facts.system.os.pretty;
+/// Describes where MooseFS's packages come from, as the message of a step that has nothing to do.
+fn describe_package_source(view: &StepView) -> String {
+    match &view.cluster.repositories.moosefs {
+        MooseFsSource::Distribution => "packages come from the distribution".to_owned(),
+        source => format!("{} is set up", package_source_name(source)),
+    }
+}
+
+/// Builds the refusal for a system that has no official repository of this version line.
+fn no_official_repository_refusal(os: &OsRelease, line: VersionLine) -> StepRefusal {
+    let line = line.as_str();
+    let system = &os.pretty;
     StepRefusal {
         found: format!("there is no official repository of MooseFS {line} for {system}"),
         fix: "choose another moosefs.version, or set repositories.moosefs to distribution or to a \
@@ -111,10 +120,10 @@ pub fn version_prefix(line: VersionLine) -> &'static str {
     }
 }
 
-/// Returns the major version of the inventory's MooseFS line, such as `3`, as it appears in the
-/// names of the official repositories.
-fn major_version(view: &StepView) -> &'static str {
-    version_prefix(view.cluster.moosefs.version).trim_end_matches('.')
+/// Returns the major version of a MooseFS line, such as `3`, as it appears in the names of the
+/// official repositories.
+fn major_version(line: VersionLine) -> &'static str {
+    version_prefix(line).trim_end_matches('.')
 }
 
 /// Returns the package manager's command: `apt-get`, `yum` or `dnf`.

@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use lab::overlay_path;
-
 use crate::LabScenario;
 
 /// The group's variant is the Debian release.
 pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w| {
     w.boot_lab_with(&["--suite", w.variant]);
+    w.use_distribution_repository();
+
     let home = w.state_dir().parent().unwrap().join("home");
     fs::create_dir_all(&home).unwrap();
     let readme = fs::read_to_string("README.md").unwrap();
@@ -20,28 +20,20 @@ pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w|
         let answers = if line.contains(" init ") { "\\n\\n\\n\\n" } else { "y\\n" };
         let ran = w.run_in_terminal(&home, line, answers, 1800).assert_exit(0);
         println!("$ {line}\n{}", ran.stdout);
-        if line.contains(" init ") {
-            // The machines can reach only the lab's repository, which has the MooseFS of their
-            // Debian release.
-            let overlay = fs::read_to_string(overlay_path(&w.name)).unwrap();
-            let file = home.join("inventory.yaml");
-            let written = fs::read_to_string(&file).unwrap();
-            let written = if w.variant == "trixie" {
-                written.replace("version: \"3.0\"", "version: 4")
-            } else {
-                written
-            };
-            let (before, after) = written.split_once("repositories:\n").unwrap();
-            let after = after.split_once("\n\n").unwrap().1;
-            fs::write(
-                file,
-                format!("{before}{}\n{after}", &overlay[overlay.find("repositories:").unwrap()..]),
-            )
-            .unwrap();
-        }
         count += 1;
     }
 
     assert!(count > 3, "{part}");
     w.sh("node6", "echo hello >/mnt/mfs/hello && grep -q hello /mnt/mfs/hello");
+
+    // The active master reaches the trash from the virtual IP, and a second run has nothing to do.
+    w.sh("node6", "rm /mnt/mfs/hello");
+    let run = |line: &str| w.run_in_terminal(&home, line, "", 300).assert_exit(0);
+    run("mfsctl trash list").assert_output(&["hello"]);
+    run("mfsctl provision").assert_nothing_to_do();
+    run("mfsctl status").assert_output(&["security-fixes-missing"]);
+    w.sh(
+        "node1",
+        "grep '^10.0.0.0/24' /etc/mfs/mfsexports.cfg && ! grep '^[*]' /etc/mfs/mfsexports.cfg",
+    );
 })];

@@ -14,6 +14,7 @@ pub struct DiscoveredHost {
 }
 
 /// A machine that has been assigned a role, with its name in the new inventory.
+#[derive(Clone)]
 pub struct AssignedHost<'h> {
     pub host: &'h DiscoveredHost,
     pub name: String,

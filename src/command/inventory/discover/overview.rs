@@ -47,7 +47,7 @@ fn hosts_json(hosts: &[DiscoveredHost]) -> serde_json::Value {
         json!({
             "machine": host_arg,
             "hostname": machine.hostname,
-            "system": machine.system,
+            "system": machine.os.pretty,
             "addresses": addresses,
             "disks": disks,
         })
@@ -62,7 +62,7 @@ fn render_hosts_table(hosts: &[DiscoveredHost]) -> String {
         rows.push(
             [
                 sanitize_line(&machine.hostname),
-                sanitize_line(&machine.system),
+                sanitize_line(&machine.os.pretty),
                 String::new(),
                 sanitize_line(&address::format_addresses(machine)),
             ]

@@ -5,7 +5,7 @@ use super::{
     DOWNLOAD_TIMEOUT, major_version, no_official_repository_refusal, package_family,
     remove_file_if_present, url_without_credentials,
 };
-use crate::fact::system::PackageFamily;
+use crate::fact::system::{OsRelease, PackageFamily};
 use crate::inventory::layout::storage::{APT_KEY, APT_LIST, moosefs_mirror};
 use crate::inventory::model::{MooseFsSource, PackageMirror, VersionLine};
 use crate::step::config::file::{self, ManagedFile};
@@ -53,7 +53,8 @@ pub(super) fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>,
         }
         MooseFsSource::Official => {
             actions.extend(download_key_if_missing(view, APT_KEY, OFFICIAL_APT_KEY));
-            format!("deb [signed-by={APT_KEY}] {} {} main\n", official_apt_url(view)?, os.codename)
+            let url = official_apt_url(os, view.cluster.moosefs.version)?;
+            format!("deb [signed-by={APT_KEY}] {url} {} main\n", os.codename)
         }
         MooseFsSource::Mirror(mirror) => {
             if let Some(key) = mirror_key_file(mirror, APT_KEY) {
@@ -146,17 +147,16 @@ fn has_apt_source(view: &StepView, line: &str) -> bool {
 
 /// Returns the base URL of the official apt repository for this distribution and version line, or
 /// refuses if there is none.
-pub(super) fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
-    let os = &view.facts.system.os;
-    if view.cluster.moosefs.version == VersionLine::V2
+pub(super) fn official_apt_url(os: &OsRelease, line: VersionLine) -> Result<String, StepRefusal> {
+    if line == VersionLine::V2
         || !matches!(os.id.as_str(), "debian" | "ubuntu")
         || os.codename.is_empty()
     {
-        return Err(no_official_repository_refusal(view));
+        return Err(no_official_repository_refusal(os, line));
     }
     Ok(format!(
         "http://repository.moosefs.com/moosefs-{}/apt/{}/{}",
-        major_version(view),
+        major_version(line),
         os.id,
         os.codename
     ))

@@ -10,7 +10,7 @@ use super::{
     DOWNLOAD_TIMEOUT, download_action, major_version, no_official_repository_refusal, package_tool,
     remove_file_if_present,
 };
-use crate::fact::system::PackageFamily;
+use crate::fact::system::{OsRelease, PackageFamily};
 use crate::inventory::layout::storage::{
     ELREPO_KEY, ELREPO_REPO, YUM_BASE, YUM_KEY, YUM_OFFICIAL, YUM_REPO,
 };
@@ -41,13 +41,14 @@ pub(super) fn rpm_repository_actions(
             actions.extend(remove_file_if_present(view, YUM_REPO));
         }
         MooseFsSource::Official => {
-            let url = official_repo_file_url(view)?;
+            let line = view.cluster.moosefs.version;
+            let url = official_repo_file_url(&view.facts.system.os, line)?;
             actions.extend(download_and_import_key(view, YUM_KEY, OFFICIAL_YUM_KEY));
             // The file for another version line or system release has the same name.
             let is_outdated = |text: &str| {
                 ["2", "3", "4"]
                     .iter()
-                    .any(|n| *n != major_version(view) && text.contains(&format!("/moosefs-{n}/")))
+                    .any(|n| *n != major_version(line) && text.contains(&format!("/moosefs-{n}/")))
                     || names_other_el_release(view, text, "/yum/")
             };
 
@@ -138,14 +139,34 @@ fn ensure_centos7_base_repository(view: &StepView) -> Result<Option<HostAction>,
 
 /// Returns the URL of the official `.repo` file for this system and version line, or refuses if
 /// there is none.
-pub(super) fn official_repo_file_url(view: &StepView) -> Result<String, StepRefusal> {
-    let major = view.facts.system.os.major();
-    let host = match (view.cluster.moosefs.version, major) {
-        (VersionLine::V2, 6 | 7) | (VersionLine::V3, 6) => "http://ppa.moosefs.com",
-        (VersionLine::V3 | VersionLine::V4, 7..=9) => "https://repository.moosefs.com",
-        _ => return Err(no_official_repository_refusal(view)),
-    };
-    Ok(format!("{host}/MooseFS-{}-el{major}.repo", major_version(view)))
+pub(super) fn official_repo_file_url(
+    os: &OsRelease,
+    line: VersionLine,
+) -> Result<String, StepRefusal> {
+    let (scheme, host) = official_rpm_server(os, line)?;
+    Ok(format!("{scheme}://{host}/MooseFS-{}-el{}.repo", major_version(line), os.major()))
+}
+
+/// Returns the `baseurl` of that file. It needs no HTTPS, which CentOS 7.3 cannot verify before
+/// `provision` has updated its certificates.
+pub(super) fn official_rpm_base_url(
+    os: &OsRelease,
+    line: VersionLine,
+) -> Result<String, StepRefusal> {
+    let (_, host) = official_rpm_server(os, line)?;
+    Ok(format!("http://{host}/moosefs-{}/yum/el{}", major_version(line), os.major()))
+}
+
+/// Returns the scheme and the name of the server that has the official packages.
+fn official_rpm_server(
+    os: &OsRelease,
+    line: VersionLine,
+) -> Result<(&'static str, &'static str), StepRefusal> {
+    match (line, os.major()) {
+        (VersionLine::V2, 6 | 7) | (VersionLine::V3, 6) => Ok(("http", "ppa.moosefs.com")),
+        (VersionLine::V3 | VersionLine::V4, 7..=9) => Ok(("https", "repository.moosefs.com")),
+        _ => Err(no_official_repository_refusal(os, line)),
+    }
 }
 
 /// Returns whether `text` names a release of Enterprise Linux other than the node's, such as `el8`,
