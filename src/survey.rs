@@ -246,17 +246,8 @@ fn run_probe_request(
 ) -> Result<ProbeOutputs, String> {
     let output = transport.run(request).map_err(|error| match &error {
         RemoteError::Timeout { partial_stdout: printed, timeout, .. } => {
-            frame::find_unfinished_probe(&printed.0, nonce).map_or_else(
-                || error.to_string(),
-                |probe| {
-                    format!(
-                        "{}: {} within {} s",
-                        node.name,
-                        describe_hung_probe(&probe),
-                        timeout.as_secs()
-                    )
-                },
-            )
+            describe_timeout(&printed.0, nonce, *timeout)
+                .map_or_else(|| error.to_string(), |cause| format!("{}: {cause}", node.name))
         }
         _ => error.to_string(),
     })?;
@@ -285,6 +276,20 @@ fn log_probe_results(node: &str, results: &ProbeOutputs) {
             "probe finished"
         );
     }
+}
+
+/// Explains why a survey that has printed `output` did not end within `timeout`. The last probe
+/// counts as hung only if it had at least half of that time.
+fn describe_timeout(output: &[u8], nonce: &str, timeout: Duration) -> Option<String> {
+    let probe = frame::find_unfinished_probe(output, nonce)?;
+    let seconds = timeout.as_secs();
+
+    let time_before = frame::time_before_last_probe(output, nonce).unwrap_or_default();
+    Some(if time_before > timeout / 2 {
+        format!("the survey timed out after {seconds} s: the machine answers, but very slowly")
+    } else {
+        format!("{} within {seconds} s", describe_hung_probe(&probe))
+    })
 }
 
 /// Describes for the operator which part of the system is not responding when the named probe
@@ -455,6 +460,19 @@ mod tests {
         )
         .unwrap_err();
         assert_eq!(error, "node3: systemd does not answer `systemctl` within 5 s");
+    }
+
+    #[test]
+    fn timeout_of_a_slow_machine_is_not_blamed_on_the_last_probe() {
+        let probes = [("system", "sleep 4"), (firewall::NAME, "sleep 60")]
+            .map(|(name, script)| ShellProbe { name: name.into(), script: script.into() });
+        let node = discover::bare_node("slow", Default::default());
+
+        let timeout = Duration::from_secs(7);
+        let error = run_probes(&node, &mut LocalTransport::new("slow"), &probes, timeout);
+
+        let expected = "slow: the survey timed out after 7 s: the machine answers, but very slowly";
+        assert_eq!(error.unwrap_err(), expected);
     }
 
     #[test]

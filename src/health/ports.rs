@@ -273,6 +273,12 @@ pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec
                 format!("{} {how} at {address}:{port} ({service}){later}", from.join(", "));
             let expected =
                 if closed { "refused now, open when the node is active" } else { "open" };
+            let allow = format!(
+                "allow {} to connect to {address} port {port}/tcp in the firewalls between them, \
+                 also for outgoing packets (on {subject} and the sender: `iptables -S`, `nft list \
+                 ruleset`)",
+                from.join(", ")
+            );
             let fix = match reach {
                 PortReachability::Refused => {
                     format!(
@@ -280,12 +286,10 @@ pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec
                          listen on {address}"
                     )
                 }
-                _ => format!(
-                    "allow {} to connect to {address} port {port}/tcp in the firewalls between \
-                     them, also for outgoing packets (on {subject} and the sender: `iptables -S`, \
-                     `nft list ruleset`)",
-                    from.join(", ")
-                ),
+                PortReachability::Timeout => {
+                    format!("{allow}; an overloaded machine can also cause this timeout")
+                }
+                _ => allow,
             };
             findings.add_with_fix(definition, subject, message, expected, fix);
         }

@@ -1,6 +1,8 @@
 //! Combines many probes into one script, and separates their outputs by marker lines with a random
 //! nonce. The entry points are [`build_survey_script`] and [`split_outputs`].
 
+use std::time::Duration;
+
 use remote::shell;
 
 use crate::fact::{self, ProbeOutput, ProbeOutputs, ShellProbe};
@@ -23,10 +25,15 @@ pub fn build_survey_script(probes: &[ShellProbe], nonce: &str) -> String {
          LC_ALL\n\
          echo() { printf '%s\\n' \"$*\"; }\n",
     );
+    script.push_str(&format!(
+        "note_time() {{ read -r survey_time _ 2>/dev/null </proc/uptime && echo \"@{nonce} at \
+         $survey_time\"; }}\n"
+    ));
     for probe in probes {
         let name = shell::shell_quote(&probe.name);
         script.push_str(&format!(
-            "echo '@{nonce} begin '{name}\n\
+            "note_time\n\
+             echo '@{nonce} begin '{name}\n\
              q() {{\n\
              {}\n\
              }}\n\
@@ -80,6 +87,16 @@ pub fn find_unfinished_probe(output: &[u8], nonce: &str) -> Option<String> {
     let (_, last) = output.rsplit_once(&format!("@{nonce} begin "))?;
     let (name, rest) = last.split_once('\n')?;
     (!rest.contains(&format!("@{nonce} end {name} "))).then(|| name.to_owned())
+}
+
+/// Returns the time from the start of the first probe to the start of the last one that has begun.
+pub fn time_before_last_probe(output: &[u8], nonce: &str) -> Option<Duration> {
+    let output = String::from_utf8_lossy(output);
+    let marker = format!("@{nonce} at ");
+    let mut times = output.lines().filter_map(|line| line.strip_prefix(&marker)?.parse().ok());
+
+    let first: f64 = times.next()?;
+    Duration::try_from_secs_f64(times.next_back().unwrap_or(first) - first).ok()
 }
 
 #[cfg(test)]

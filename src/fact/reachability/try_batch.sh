@@ -6,6 +6,7 @@ try_batch() {
   shift
   results=$(timeout "$limit" bash -c 'for target; do
     {
+      echo "[$target]"
       message=$(exec 2>&1 3<>"/dev/tcp/${target%:*}/${target##*:}")
       case $?:$message in
         0:*) result=open ;;
@@ -20,7 +21,11 @@ try_batch() {
   wait' bash "$@")
   [ $? -ne 124 ] || unfinished=timeout
   for target; do
-    case $results in *"<$target "*) result=${results#*"<$target "} ;; *) result=$unfinished ;; esac
+    case $results in
+      *"<$target "*) result=${results#*"<$target "} ;;
+      *"[$target]"*) result=$unfinished ;;
+      *) result=unknown ;;
+    esac
     echo "${result%%>*} ${target%:*} ${target##*:}"
   done
 }

@@ -39,7 +39,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
         w.sh("m2", "ip addr change 10.31.0.42/24 dev storage valid_lft 9000 preferred_lft 9000");
         w.mfsctl(PROVISION, 120).assert_exit(3).assert_output(&[
-            "failed: m1: the node cannot connect to 10.31.0.43:9479",
+            "failed: m1: the node cannot connect to 10.31.0.43:9479: timed out",
             "failed: cl: a client needs /dev/fuse",
             "warning: m2: its address 10.31.0.42 comes from DHCP",
             "--accept kernel --accept ports",
