@@ -231,6 +231,7 @@ const RULES: &[HealthRule] = &[
     ("memory-commit", rules::memory_commit::check_memory_commit),
     ("master-answers", rules::master::check_master_answers),
     ("master-version", rules::master::check_master_release_line),
+    ("security-fixes", rules::security_fixes::check_security_fixes),
     ("chunkserver-connected", rules::chunkservers::check_chunkservers_connected),
     ("chunkserver-version", rules::chunkservers::check_chunkserver_versions),
     ("chunkserver-maintenance", rules::chunkservers::check_chunkserver_maintenance),
@@ -302,7 +303,7 @@ mod tests {
 
     /// Returns each finding that is not ok as `SEVERITY SUBJECT RULE`.
     fn problem_labels(report: &ClusterReport) -> Vec<String> {
-        evaluate_health(report)
+        testing::evaluate_without_release_notice(report)
             .iter()
             .filter(|f| f.severity > Severity::Ok)
             .map(|f| format!("{} {} {}", f.severity.as_str(), f.subject, f.rule))

@@ -232,13 +232,13 @@ mod tests {
             })
         }
 
-        /// Returns each problem as `ID SUBJECT`, without the notice that every cluster has.
+        /// Returns each problem as `ID SUBJECT`, without the notices that the fixture always has.
         fn problem_labels(&self) -> Vec<String> {
             let findings = self.evaluate();
             findings
                 .iter()
                 .filter_map(|f| f.id.map(|id| format!("{id} {}", f.subject)))
-                .filter(|t| t != "protocol-open cluster")
+                .filter(|t| t != "protocol-open cluster" && t != "security-fixes-missing cluster")
                 .collect()
         }
     }
@@ -407,6 +407,9 @@ mod tests {
             }),
             ("gui-open cluster", |c| {
                 c.world.cluster.moosefs.version = crate::inventory::model::VersionLine::V4
+            }),
+            ("root-export-open cluster", |c| {
+                c.world.cluster.exports[0].network = "*".to_owned();
             }),
             ("meta-export-open cluster", |c| {
                 let meta = crate::inventory::model::ExportRule {

@@ -74,6 +74,11 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
     ),
     ("master-answers", "Checks that the MooseFS master answers queries and serves clients."),
     (
+        "security-fixes",
+        "Checks that the master and the chunkservers run a MooseFS release with all known \
+         security fixes.",
+    ),
+    (
         "master-version",
         "Checks that the master runs the MooseFS release line that the inventory specifies.",
     ),

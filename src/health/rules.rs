@@ -17,6 +17,7 @@ pub mod nodes;
 pub mod pair;
 pub mod resources;
 pub mod scheduler;
+pub mod security_fixes;
 pub mod settings;
 mod shared;
 pub mod storage;

@@ -216,6 +216,13 @@ pub fn healthy_master_report() -> MasterReport {
     }
 }
 
+/// Evaluates all rules, and omits the notice that the fixtures' MooseFS 3.0.117 always causes.
+pub fn evaluate_without_release_notice(report: &ClusterReport) -> Vec<super::Finding> {
+    let mut findings = super::evaluate_health(report);
+    findings.retain(|finding| finding.id != Some("security-fixes-missing"));
+    findings
+}
+
 /// Returns the healthy reference cluster with node1 active.
 pub fn healthy_report() -> ClusterReport {
     let cluster = testing::reference_cluster_with_jobs("{external_backups: true}");

@@ -40,6 +40,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("disk-slow", "no disk of the lab is slow; group add-remove-chunkservers runs it"),
     ("chunks-single", "a person chooses the files; group file-commands runs it"),
     ("mount-no-session", "needs a mount that the master forgot"),
+    ("root-export-open", "the inventory needs a network or a password first"),
     ("meta-export-open", "the inventory needs a network and a password first"),
     ("daemon-outside-unit", "group cluster-removal runs it"),
     ("auth-code-off", "the inventory must be edited first; group adopt-variations runs it"),

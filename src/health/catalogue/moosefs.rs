@@ -16,6 +16,12 @@ super::entries! {
          `mfsctl provision` would install the wrong ones.",
         "Set `moosefs.version` in the inventory to the running version, or upgrade the cluster: \
          `mfsctl upgrade all --to 4`.";
+    SECURITY_FIXES_MISSING: Notice "security-fixes-missing",
+        "the MooseFS release lacks known security fixes",
+        "Whoever can reach MooseFS's ports may be able to exploit known faults, unless your \
+         distribution has backported the fixes.",
+        "Upgrade to MooseFS 4.59.2 or later, or allow its ports only from trusted machines \
+         (`mfsctl docs systems#security-fixes`).";
     CHUNKSERVER_AWAY: Critical "chunkserver-away", "a chunkserver is offline",
         "Its chunks have one replica fewer. Chunks with goal 1 are missing.",
         "If the node is up: `mfsctl provision --limit NODE --only chunkservers` starts its daemon. \
@@ -206,6 +212,12 @@ super::entries! {
     GUI_OPEN: Notice "gui-open", "the web monitor can change the cluster without a password",
         "Anyone who can open the web monitor of MooseFS 4 can change settings.",
         "Allow its port only inside the cluster's network (firewall).";
+    ROOT_EXPORT_OPEN: Notice "root-export-open",
+        "anyone can mount the whole file system without a password",
+        "Any machine that reaches the master can mount all files. This is the default of an \
+         inventory without `exports`.",
+        "Give the `/` export a network or a password in the inventory, then run `mfsctl provision \
+         --only master-config,serving`.";
     META_EXPORT_OPEN: Notice "meta-export-open",
         "anyone can mount the trash (meta file system) without a password",
         "A meta mount checks no permissions: anyone who can reach the master can read and delete \

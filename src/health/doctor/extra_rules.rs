@@ -333,7 +333,15 @@ pub fn check_unauthenticated_access(context: &DoctorContext, findings: &mut Find
             format!("allow port {port} only from trusted addresses"),
         );
     }
-    if cluster.exports.iter().any(|e| e.path == "." && e.network == "*" && e.password.is_none()) {
+
+    let is_open_to_all = |path: &str| {
+        cluster.exports.iter().any(|e| e.path == path && e.network == "*" && e.password.is_none())
+    };
+    if is_open_to_all("/") {
+        let message = "the file system (export `/`) is open to everybody without a password";
+        findings.add(&moosefs::ROOT_EXPORT_OPEN, CLUSTER, message, "a network, or a password");
+    }
+    if is_open_to_all(".") {
         let message = "the trash (export `.`) is open to everybody without a password";
         findings.add(&moosefs::META_EXPORT_OPEN, CLUSTER, message, "a network, and a password");
     }
