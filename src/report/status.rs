@@ -615,10 +615,11 @@ mod tests {
 
     #[test]
     fn headline_counts_findings_and_explains_a_deliberate_stop() {
-        assert_eq!(health_headline(&evaluate_health(&healthy_report())), "healthy");
+        assert_eq!(health_headline(&evaluate_health(&healthy_report())), "healthy (1 notice)");
+        assert_eq!(health_headline(&[]), "healthy");
         assert_eq!(
             health_headline(&evaluate_health(&unhealthy_report())),
-            "NOT HEALTHY (4 critical, 9 warnings, 1 notice)"
+            "NOT HEALTHY (4 critical, 9 warnings, 2 notices)"
         );
 
         let mut stopped = healthy_report();

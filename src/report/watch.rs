@@ -217,6 +217,10 @@ mod tests {
         model
     }
 
+    fn finding_rules(model: &DashboardModel) -> Vec<&str> {
+        model.findings.iter().map(|finding| finding.rule).collect()
+    }
+
     fn model_with_split_brain() -> DashboardModel {
         let mut report = healthy_report();
         report.node_mut("node1").drbd = Some(captured_drbd_resource("splitbrain-standalone.node1"));
@@ -234,7 +238,8 @@ mod tests {
     #[test]
     fn healthy_at_80_by_24_and_140_by_40() {
         let model = model_after_rounds(&healthy_report(), 30);
-        assert!(model.evaluated && model.findings.is_empty(), "{:?}", model.findings);
+        assert!(model.evaluated);
+        assert_eq!(finding_rules(&model), ["security-fixes"]);
         insta::assert_snapshot!("healthy_80x24", screen_text(&model, 80, 24));
         insta::assert_snapshot!("healthy_140x40", screen_text(&model, 140, 40));
     }
@@ -314,7 +319,8 @@ mod tests {
         assert!(model.findings.iter().any(|f| f.rule == "node-reachable" && f.subject == "node3"));
         // The node responds again, and the finding disappears.
         feed_report(&mut model, &healthy_report(), last + 12.0);
-        assert_eq!((model.unresponsive_reason("node3"), model.findings.len()), (None, 0));
+        assert_eq!(model.unresponsive_reason("node3"), None);
+        assert_eq!(finding_rules(&model), ["security-fixes"]);
     }
 
     #[test]
@@ -442,7 +448,10 @@ mod tests {
         press_keys(&mut model, &[KeyAction::Bottom]);
         assert!(model.cursor[DashboardPane::Findings.index()] > 2);
         feed_report(&mut model, &healthy_report(), NOW + 70.0);
-        assert_eq!((model.findings.len(), model.cursor[DashboardPane::Findings.index()]), (0, 0));
+        assert_eq!(finding_rules(&model), ["security-fixes"]);
+        assert_eq!(model.cursor[DashboardPane::Findings.index()], 0);
+
+        model.findings.clear();
         assert_eq!(press_keys(&mut model, &[KeyAction::Open]), DashboardEffect::None);
         assert!(
             model.detail.is_none()

@@ -49,14 +49,13 @@ pub fn check_group_commit(report: &ClusterReport, findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::evaluate_health;
-    use crate::health::testing::healthy_report;
+    use crate::health::testing::{evaluate_without_release_notice, healthy_report};
 
     #[test]
     fn group_commit_that_is_wanted_but_off_is_a_notice_with_its_reason() {
         use GroupCommitState::{Active, Disabled, Ready};
         let problems = |report: &ClusterReport| -> String {
-            let findings = evaluate_health(report).into_iter();
+            let findings = evaluate_without_release_notice(report).into_iter();
             findings
                 .filter_map(|finding| {
                     Some(format!(

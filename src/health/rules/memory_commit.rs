@@ -83,11 +83,16 @@ mod tests {
     use MemoryCommitState::{AwaitingTail, Disabled, Ready, RestartPending, Suspended};
 
     use super::*;
-    use crate::health::testing::{healthy_report, memory_commit_report};
-    use crate::health::{Finding, Severity, evaluate_health, is_healthy};
+    use crate::health::testing::{
+        evaluate_without_release_notice, healthy_report, memory_commit_report,
+    };
+    use crate::health::{Finding, Severity, is_healthy};
 
     fn problems(report: &ClusterReport) -> Vec<Finding> {
-        evaluate_health(report).into_iter().filter(|finding| finding.id.is_some()).collect()
+        evaluate_without_release_notice(report)
+            .into_iter()
+            .filter(|finding| finding.id.is_some())
+            .collect()
     }
 
     fn only_problem(report: &ClusterReport) -> Finding {

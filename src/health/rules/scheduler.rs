@@ -97,12 +97,11 @@ mod tests {
     use jobs::{JobRecord, JobResult, JobsState};
 
     use super::*;
-    use crate::health::evaluate_health;
-    use crate::health::testing::healthy_report;
+    use crate::health::testing::{evaluate_without_release_notice, healthy_report};
     use crate::step::testing::reference_cluster_with_jobs;
 
     fn finding_ids(report: &ClusterReport) -> Vec<&'static str> {
-        evaluate_health(report).iter().filter_map(|finding| finding.id).collect()
+        evaluate_without_release_notice(report).iter().filter_map(|finding| finding.id).collect()
     }
 
     /// The demo ends with `status`, which must have nothing to say about the demo's own inventory.

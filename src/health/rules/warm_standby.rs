@@ -81,8 +81,7 @@ fn remedy_if_lastingly_cold(standby: &WarmStandbyView, mode: WarmStandbyMode) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::evaluate_health;
-    use crate::health::testing::healthy_report;
+    use crate::health::testing::{evaluate_without_release_notice, healthy_report};
     use crate::inventory::layout::high_availability::WARM_UNIT;
 
     /// Returns the findings that are not ok, as `SEVERITY SUBJECT ID`.
@@ -90,7 +89,11 @@ mod tests {
         let label = |f: &crate::health::Finding| {
             Some(format!("{} {} {}", f.severity.as_str(), f.subject, f.id?))
         };
-        evaluate_health(report).iter().filter_map(label).collect::<Vec<_>>().join(", ")
+        evaluate_without_release_notice(report)
+            .iter()
+            .filter_map(label)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// Returns the problems with `ha.warm_standby` set to `auto`, `yes` and `no`.
@@ -130,10 +133,18 @@ mod tests {
         assert_eq!(problems_by_mode(report.clone()), [""; 3]);
         report.facts_mut("node2").ha_agent.is_warm_status_stale = true;
         assert_eq!(problems_by_mode(report.clone()), LASTINGLY_COLD);
-        assert!(evaluate_health(&report)[0].fix.contains("`systemctl restart mfs-warm`"));
+        assert!(
+            evaluate_without_release_notice(&report)[0]
+                .fix
+                .contains("`systemctl restart mfs-warm`")
+        );
         report.set_unit("node2", WARM_UNIT, "failed");
         assert_eq!(problems_by_mode(report.clone()), LASTINGLY_COLD);
-        assert!(evaluate_health(&report)[0].fix.contains("--limit node2 --only warm-standby`"));
+        assert!(
+            evaluate_without_release_notice(&report)[0]
+                .fix
+                .contains("--limit node2 --only warm-standby`")
+        );
     }
 
     #[test]
@@ -144,6 +155,10 @@ mod tests {
 
         report.master_report_mut().info.inodes = 50_000_000;
         assert_eq!(problems_by_mode(report.clone()), LASTINGLY_COLD);
-        assert!(evaluate_health(&report).iter().any(|finding| finding.fix == CGROUP_V1_REMEDY));
+        assert!(
+            evaluate_without_release_notice(&report)
+                .iter()
+                .any(|finding| finding.fix == CGROUP_V1_REMEDY)
+        );
     }
 }

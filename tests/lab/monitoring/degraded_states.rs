@@ -13,8 +13,15 @@ use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, during_slow_resync
 
 /// The findings that this small cluster always has, because it has only two witnesses and exports
 /// for everybody.
-const PERMANENT_FINDINGS: &[&str] =
-    &["witnesses-few", "jobs-unscheduled", "protocol-open", "meta-export-open", "chunks-counting"];
+const PERMANENT_FINDINGS: &[&str] = &[
+    "witnesses-few",
+    "jobs-unscheduled",
+    "protocol-open",
+    "meta-export-open",
+    "root-export-open",
+    "security-fixes-missing",
+    "chunks-counting",
+];
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("healthy_cluster_has_only_permanent_findings", |w| {

@@ -18,6 +18,8 @@ pub const PERMANENT_FINDINGS: &[&str] = &[
     "jobs-unscheduled",
     "protocol-open",
     "meta-export-open",
+    "root-export-open",
+    "security-fixes-missing",
     "chunks-undergoal",
     "chunks-endangered",
     "chunks-single",

@@ -145,7 +145,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(other, "drbdadm dstate all | grep -qx UpToDate/UpToDate", 300);
         wait_until_only_findings(
             w,
-            &["witnesses-few", "jobs-unscheduled", "protocol-open", "meta-export-open"],
+            &[
+                "witnesses-few",
+                "jobs-unscheduled",
+                "protocol-open",
+                "meta-export-open",
+                "root-export-open",
+                "security-fixes-missing",
+            ],
         );
     }),
     ("reboot_leaves_nothing_to_provision", |w| {
