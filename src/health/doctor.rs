@@ -409,7 +409,13 @@ mod tests {
                 c.world.cluster.moosefs.version = crate::inventory::model::VersionLine::V4
             }),
             ("root-export-open cluster", |c| {
-                c.world.cluster.exports[0].network = "*".to_owned();
+                let root = crate::inventory::model::ExportRule {
+                    network: "*".into(),
+                    path: "/".into(),
+                    options: vec!["rw".into()],
+                    password: None,
+                };
+                c.world.cluster.exports.push(root);
             }),
             ("meta-export-open cluster", |c| {
                 let meta = crate::inventory::model::ExportRule {
