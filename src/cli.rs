@@ -5,6 +5,7 @@
 
 pub mod overview;
 pub mod time_args;
+pub mod usage;
 pub mod value_args;
 
 use std::ffi::OsString;

@@ -56,8 +56,9 @@ use std::ffi::OsString;
 use std::sync::{Arc, OnceLock};
 
 use clap::parser::ValueSource;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::cli::usage::TypedLine;
 use crate::cli::{self, ColorMode, GlobalOptions, OutputFormat};
 use crate::context::{CommandContext, can_color};
 use crate::engine::interrupt::InterruptWatcher;
@@ -148,10 +149,7 @@ pub fn parse_command_line(
         return Err(command.error(clap::error::ErrorKind::UnknownArgument, message));
     }
 
-    let matches = command.try_get_matches_from_mut(argv).map_err(|mut error| {
-        cli::overview::add_command_suggestions(&mut error, &command);
-        error
-    })?;
+    let matches = parse_arguments(&mut command, &argv)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut command))?;
     if cli.global.inventory.as_os_str().is_empty()
         && matches.value_source("inventory") == Some(ValueSource::CommandLine)
@@ -173,6 +171,28 @@ pub fn parse_command_line(
         cli.global.format = OutputFormat::Json;
     }
     Ok(Cli { global: cli.global.without_empty_values(), ..cli })
+}
+
+/// Parses `argv` with clap, rejects what clap would misread, and adds tips to its errors.
+fn parse_arguments(
+    command: &mut clap::Command,
+    argv: &[OsString],
+) -> std::result::Result<ArgMatches, clap::Error> {
+    let result = command.try_get_matches_from_mut(argv);
+    let line = TypedLine::new(command, argv);
+
+    match result {
+        Ok(matches) => line.reject_format_as_output().map(|()| matches),
+        Err(mut error) if error.kind() != clap::error::ErrorKind::DisplayVersion => {
+            line.add_tips(&mut error);
+            Err(error)
+        }
+        Err(_) if !line.asks_only_for_version() => Err(line.misplaced_version_error()),
+        Err(_) if cli::wants_json(argv.to_vec()) => {
+            command.try_get_matches_from_mut(["mfsctl", "version", "--json"])
+        }
+        Err(version) => Err(version),
+    }
 }
 
 /// Parses the command line, runs the command, prints its error if there is one, and returns the

@@ -1037,10 +1037,13 @@ mod tests {
                     .for_each(|node| local_state_mut(r, node).drbd_secret_matches = Some(false));
             }),
             // A system update on the standby may have installed another release line than the
-            // inventory's, in which an upgrade without `--to` stays.
-            ("master-packages-differ", "`mfsctl upgrade masters --to 4.57.6`", "3.0", |r| {
-                set_master_versions(r, "3.0.117-1", "4.57.6-1")
-            }),
+            // inventory's, in which an upgrade without `--to-version` stays.
+            (
+                "master-packages-differ",
+                "`mfsctl upgrade masters --to-version 4.57.6`",
+                "3.0",
+                |r| set_master_versions(r, "3.0.117-1", "4.57.6-1"),
+            ),
             ("agent-unfit", "protocol 112", "NODE", |r| {
                 set_agent_note(
                     r.agent_mut("node2"),
@@ -1213,20 +1216,20 @@ mod tests {
             }),
             // The standby would start with the old one, or there would be no way back and no
             // backup.
-            ("old-process", "`mfsctl upgrade masters --to 3.0.118`", "switchover", |r| {
+            ("old-process", "`mfsctl upgrade masters --to-version 3.0.118`", "switchover", |r| {
                 set_master_versions(r, "3.0.118-1", "3.0.117-1")
             }),
-            ("old-process", "`mfsctl upgrade masters --to 4.57.6`", "switchover", |r| {
+            ("old-process", "`mfsctl upgrade masters --to-version 4.57.6`", "switchover", |r| {
                 set_master_versions(r, "4.57.6-1", "4.57.6-1")
             }),
             // Nothing prevents a failover from starting the new version too.
             ("old-process", "after a crash 4.57.6 starts without that backup", "switchover", |r| {
                 set_master_versions(r, "4.57.6-1", "4.57.6-1")
             }),
-            ("old-process", "`mfsctl upgrade all --to 3.0.118`", "restart", |r| {
+            ("old-process", "`mfsctl upgrade all --to-version 3.0.118`", "restart", |r| {
                 set_installed(r, "node3", "chunkserver", "3.0.118-1")
             }),
-            ("old-process", "`mfsctl upgrade chunkservers --to 4.57.6`", "first", |r| {
+            ("old-process", "`mfsctl upgrade chunkservers --to-version 4.57.6`", "first", |r| {
                 r.master_report_mut().version = ReleaseVersion::new(4, 57, 6);
                 set_installed(r, "node3", "chunkserver", "4.57.6-1");
             }),

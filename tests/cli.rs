@@ -1,6 +1,8 @@
 //! Tests the command line as an operator meets it: help, invalid flags and invalid inventories. No
 //! test here contacts a host. Start with [`run_mfsctl`] and [`run_in_process`].
 
+mod flags;
+
 use std::ffi::{OsStr, OsString};
 use std::fs::Permissions;
 use std::os::unix::ffi::OsStrExt;
@@ -212,9 +214,9 @@ fn arguments_are_validated_before_any_node_is_contacted() {
         ("--jobs 0 status", "--jobs"),
         ("--format xml status", "--format"),
         ("failover --force --dead node9", "--dead node9: no master of that name"),
-        ("failover --force --to node1 --dead node1", "a node that is dead cannot take over"),
-        ("upgrade all --to abc", "a version looks like"),
-        ("upgrade all --to ''", "--to"),
+        ("failover --force --promote node1 --dead node1", "a node that is dead cannot take over"),
+        ("upgrade all --to-version abc", "a version looks like"),
+        ("upgrade all --to-version ''", "--to-version"),
         ("restore-meta --accept-loss abc", "--accept-rollback-to"),
         ("stop node3 --unsafe node4", "write --unsafe node3"),
         ("restart node3 --unsafe node4", "write --unsafe node3"),
@@ -238,7 +240,7 @@ fn arguments_are_validated_before_any_node_is_contacted() {
         ("history --from nope", "the masters are node1 and node2"),
         ("notify test", "has no alert recipients|hint:|notify:"),
         ("backup-meta --to HERE/backups --from nowhere", "there is no node nowhere"),
-        ("backup-meta --to HERE/backups --keep 0", "--keep"),
+        ("backup-meta --to HERE/backups --keep-last 0", "--keep-last"),
         ("backup-meta --verify /no/such/backup", "/no/such/backup"),
         ("backup-meta --verify HERE", "takes the directory of one backup"),
         ("backup-meta --verify HERE/backups --to HERE/backups", "cannot be used with"),
@@ -264,10 +266,10 @@ fn arguments_are_validated_before_any_node_is_contacted() {
         ("logs --follow --until now", "cannot be used with"),
         ("logs --lines 0", "--lines"),
         (
-            "support-bundle --to /nonexistent/x",
+            "support-bundle --output /nonexistent/x",
             "no such directory|hint: name a file in an existing directory",
         ),
-        ("support-bundle --to /etc/hostname", "already"),
+        ("support-bundle --output /etc/hostname", "already"),
         ("support-bundle --since whenever", "--since"),
         ("exporter --listen nowhere", "--listen"),
         ("exporter --interval 1", "--interval"),

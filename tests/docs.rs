@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use clap::Parser;
 use clap::error::ErrorKind;
@@ -117,6 +118,15 @@ fn command_line_error(argv: &[String], is_partial: bool) -> Option<String> {
     (!is_acceptable).then(|| error.to_string().lines().next().unwrap_or_default().to_owned())
 }
 
+/// Returns a flag in `argv` that is only a hidden alias of the command that `argv` names.
+fn find_former_flag(argv: &[String]) -> Option<&String> {
+    static ROOT: LazyLock<clap::Command> = LazyLock::new(<Cli as clap::CommandFactory>::command);
+    let command = argv.iter().fold(&*ROOT, |at, word| at.find_subcommand(word).unwrap_or(at));
+    let aliases: Vec<&str> =
+        command.get_arguments().filter_map(clap::Arg::get_all_aliases).flatten().collect();
+    argv.iter().find(|word| word.strip_prefix("--").is_some_and(|name| aliases.contains(&name)))
+}
+
 #[test]
 fn every_command_in_the_manual_parses() {
     let mut problems = Vec::new();
@@ -128,6 +138,7 @@ fn every_command_in_the_manual_parses() {
                 checked_count += 1;
                 problems.extend(
                     command_line_error(&words, partial)
+                        .or_else(|| Some(format!("{} was renamed", find_former_flag(&words)?)))
                         .map(|reason| format!("{}: {text}: {reason}", page.path.display())),
                 );
             }
@@ -179,6 +190,9 @@ fn every_command_in_help_and_hints_exists() {
             .filter(|words| words[1] != "1")
         {
             checked_count += 1;
+            let former = find_former_flag(&words);
+            problems.extend(former.map(|flag| format!("{from}: {text}: {flag} was renamed")));
+
             // A placeholder has no valid value, so only unknown commands and flags count.
             let error = Cli::try_parse_from(&words).err().map(|e| (e.kind(), e.to_string()));
             let unknown = error.filter(|(kind, _)| {

@@ -1,9 +1,7 @@
-//! The layout of the help, which groups the commands by task, and suggestions for unknown command
-//! names. The entry points are [`apply_help_layout`] and [`add_command_suggestions`].
+//! The layout of the help, which groups the commands by task, and the synonyms of their names.
+//! The entry points are [`apply_help_layout`] and [`commands_for_synonym`].
 
 use clap::Command;
-use clap::builder::StyledStr;
-use clap::error::{ContextKind, ContextValue};
 
 use crate::report::format::wrap_paragraph;
 
@@ -44,6 +42,7 @@ const COMMAND_SYNONYMS: &[(&str, &str)] = &[
     ("inventory init", "config init new"),
     ("inventory check", "lint validate"),
     ("provision", "apply bootstrap build converge create deploy install setup"),
+    ("provision --dry-run", "diff drift plan preview"),
     ("adopt", "discover import"),
     ("ok-to-stop", "safe"),
     ("stop", "down halt poweroff shutdown"),
@@ -85,31 +84,6 @@ pub fn commands_for_synonym(word: &str) -> impl Iterator<Item = &'static str> {
         .iter()
         .filter(move |(_, words)| words.split(' ').any(|known| known == word))
         .map(|(command, _)| *command)
-}
-
-/// Replaces clap's spelling suggestions for an unknown subcommand with the commands for which the
-/// typed word is a synonym. Leaves the error unchanged if there are none.
-pub fn add_command_suggestions(usage_error: &mut clap::Error, root: &Command) {
-    let Some(ContextValue::String(word)) = usage_error.get(ContextKind::InvalidSubcommand) else {
-        return;
-    };
-    let about = |command: &str| {
-        let mut names = command.split(' ').take_while(|word| !word.starts_with('-'));
-        // A word that is not a subcommand is an argument of the command before it.
-        names
-            .try_fold(root, |at, name| at.find_subcommand(name).or(Some(at)))?
-            .get_about()
-            .map(ToString::to_string)
-    };
-
-    let tip = |command| {
-        StyledStr::from(format!("`mfsctl {command}`: {}", about(command).unwrap_or_default()))
-    };
-    let tips: Vec<StyledStr> = commands_for_synonym(&word.to_lowercase()).map(tip).collect();
-    if !tips.is_empty() {
-        usage_error.remove(ContextKind::SuggestedSubcommand);
-        usage_error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
-    }
 }
 
 /// The width of the help in columns, which fits every terminal.

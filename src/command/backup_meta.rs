@@ -30,7 +30,7 @@ use crate::workflow::backup;
 /// interrupted and nothing kept.
 ///
 /// Examples:
-///   mfsctl backup-meta --to /backup/mfs --keep 48
+///   mfsctl backup-meta --to /backup/mfs --keep-last 48
 ///   mfsctl backup-meta --to /backup/mfs --from metalogger --quiet
 ///   mfsctl backup-meta --verify /backup/mfs/prod-20261123T221500Z
 #[derive(Debug, clap::Args)]
@@ -46,11 +46,12 @@ pub struct BackupMetaArgs {
     /// are always kept)
     #[arg(
         long,
+        alias = "keep",
         value_name = "N",
         conflicts_with = "verify",
         value_parser = clap::value_parser!(u32).range(1..)
     )]
-    pub keep: Option<u32>,
+    pub keep_last: Option<u32>,
     /// Verify this backup with a test restore in a scratch directory
     #[arg(long, value_name = "BACKUP", conflicts_with = "to")]
     pub verify: Option<PathBuf>,
@@ -77,7 +78,12 @@ pub fn run_backup_meta(context: &CommandContext, args: &BackupMetaArgs) -> Resul
     let backup = backup::create_backup(
         context,
         &cluster,
-        &backup::BackupRequest { to, from: args.from.clone(), keep: args.keep, quiet: args.quiet },
+        &backup::BackupRequest {
+            to,
+            from: args.from.clone(),
+            keep: args.keep_last,
+            quiet: args.quiet,
+        },
     )?;
     if context.is_json() {
         report::print_data(

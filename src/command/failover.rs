@@ -26,13 +26,13 @@ use crate::workflow::switchover::{SwitchoverRequest, WarmWaitOptions, run_switch
 ///
 /// Examples:
 ///   mfsctl switchover --dry-run
-///   mfsctl switchover --to node2 --yes
+///   mfsctl switchover --promote node2 --yes
 ///   mfsctl switchover --accept chunkservers-connected
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct SwitchoverArgs {
     /// The master to promote [default: the standby]
-    #[arg(long, value_name = "NODE")]
+    #[arg(long = "promote", alias = "to", value_name = "NODE")]
     to: Option<String>,
     #[arg(long, value_name = "CHECK", help = ACCEPT_HELP)]
     accept: Vec<String>,
@@ -68,7 +68,7 @@ const ACCEPT_HELP: &str = "Continue if this preflight check fails: chunkservers-
 #[command(verbatim_doc_comment)]
 pub struct FailoverArgs {
     /// The master to promote [default: the standby]
-    #[arg(long, value_name = "NODE")]
+    #[arg(long = "promote", alias = "to", value_name = "NODE")]
     pub to: Option<String>,
     #[arg(long, value_name = "CHECK", help = ACCEPT_HELP, conflicts_with = "force")]
     accept: Vec<String>,

@@ -197,8 +197,8 @@ enum LabCommand {
         #[arg(required = true, value_delimiter = ',')]
         nodes: Vec<String>,
         /// Cut the node off only from these nodes
-        #[arg(long, num_args = 1.., value_delimiter = ',', value_name = "NODE")]
-        from: Vec<String>,
+        #[arg(long, alias = "from", num_args = 1.., value_delimiter = ',', value_name = "NODE")]
+        peers: Vec<String>,
     },
     /// Undo network cuts of one node, or all
     Heal {
@@ -307,7 +307,7 @@ pub fn run_lab(context: &CommandContext, args: LabArgs) -> Result<()> {
                 lab.reboot(node).map(|()| true)
             })
         }
-        LabCommand::Cut { nodes, from } => run_lab_cut(&open()?, &nodes, &from),
+        LabCommand::Cut { nodes, peers } => run_lab_cut(&open()?, &nodes, &peers),
         LabCommand::Heal { node } => open()?.reconnect(node.as_deref()).map_err(Error::from),
         LabCommand::Console { node, follow } => run_lab_console(&open()?, &node, follow),
         LabCommand::Fill { node, path, undo } => {
@@ -512,13 +512,13 @@ fn apply_to_nodes(
     failed.map_or(Ok(()), Err)
 }
 
-/// Runs `mfsctl lab cut`: cuts the network between `nodes` and `from`. If `from` is empty, a single
+/// Runs `mfsctl lab cut`: cuts the network between `nodes` and `peers`. Without peers, a single
 /// node is isolated completely, and several nodes are cut off from each other.
-fn run_lab_cut(lab: &Lab, nodes: &[String], from: &[String]) -> Result<()> {
+fn run_lab_cut(lab: &Lab, nodes: &[String], peers: &[String]) -> Result<()> {
     // Several nodes are cut off from each other. The pair of a node with itself is ignored.
-    let from = if from.is_empty() && nodes.len() > 1 { nodes } else { from };
-    let from: Vec<&str> = from.iter().map(String::as_str).collect();
-    nodes.iter().try_for_each(|node| lab.disconnect(node, &from)).map_err(Error::from)
+    let peers = if peers.is_empty() && nodes.len() > 1 { nodes } else { peers };
+    let peers: Vec<&str> = peers.iter().map(String::as_str).collect();
+    nodes.iter().try_for_each(|node| lab.disconnect(node, &peers)).map_err(Error::from)
 }
 
 /// Runs `mfsctl lab console`: prints a node's console log and, with `follow`, keeps printing new

@@ -82,8 +82,14 @@ pub struct RebootArgs {
     #[arg(long)]
     if_needed: bool,
     /// How long to wait without progress for a node or for the cluster
-    #[arg(long, default_value = "15m", value_name = "TIME", value_parser = parse_duration_arg)]
-    wait: Duration,
+    #[arg(
+        long,
+        alias = "wait",
+        default_value = "15m",
+        value_name = "TIME",
+        value_parser = parse_duration_arg
+    )]
+    wait_timeout: Duration,
     /// How long to wait for the --before or --after command on one node
     #[arg(long, default_value = "1h", value_name = "TIME", value_parser = parse_duration_arg)]
     timeout: Duration,

@@ -43,7 +43,7 @@ use crate::workflow::{nodes, observe};
 ///   mfsctl status --watch 5
 ///   mfsctl status --json | jq .findings
 ///   mfsctl status --check
-///   mfsctl status --format prometheus --to mfs.prom
+///   mfsctl status --format prometheus --output mfs.prom
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct StatusArgs {
@@ -54,7 +54,7 @@ pub struct StatusArgs {
     #[arg(long)]
     pub exit_zero: bool,
     /// Print one line with performance data, and exit like a monitoring plugin
-    #[arg(long, conflicts_with_all = ["exit_zero", "to"])]
+    #[arg(long, conflicts_with_all = ["exit_zero", "output"])]
     pub check: bool,
     /// Show a live dashboard that is refreshed at this interval [default: 3s]
     #[arg(
@@ -63,12 +63,12 @@ pub struct StatusArgs {
         num_args = 0..=1,
         default_missing_value = "3",
         value_parser = seconds_parser(1, 3600),
-        conflicts_with_all = ["exit_zero", "check", "to"]
+        conflicts_with_all = ["exit_zero", "check", "output"]
     )]
     pub watch: Option<u16>,
     /// Write to this file instead of standard output; the file is replaced atomically
-    #[arg(long, value_name = "FILE")]
-    pub to: Option<PathBuf>,
+    #[arg(long, alias = "to", value_name = "FILE")]
+    pub output: Option<PathBuf>,
 }
 
 /// Runs `mfsctl status`: observes the cluster and prints its state and findings, or runs the
@@ -97,13 +97,13 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         unreachable_error.unwrap_or_else(|| unhealthy_cluster_error(&report, &findings));
 
     // If no node is reachable, the tables would contain only question marks.
-    let prints_tables = context.global.format == OutputFormat::Table && args.to.is_none();
+    let prints_tables = context.global.format == OutputFormat::Table && args.output.is_none();
     if is_unreachable && prints_tables && !args.exit_zero {
         return Err(unhealthy);
     }
 
     let text = render_output(context, args, &report, node, &findings);
-    match &args.to {
+    match &args.output {
         Some(path) => write_output_file(path, &text)?,
         None => report::print_data(&text),
     }
@@ -133,7 +133,7 @@ fn render_output(
         OutputFormat::Prometheus => metrics::render_metrics(report, findings),
         OutputFormat::Table => {
             let width = table::terminal_width().unwrap_or(80);
-            let color = context.color && args.to.is_none();
+            let color = context.color && args.output.is_none();
             let is_verbose = context.is_verbose();
             match node {
                 Some(node) => render_node_status(report, node, findings, color, width),
@@ -143,7 +143,7 @@ fn render_output(
     }
 }
 
-/// Replaces the file that `--to` names.
+/// Replaces the file that `--output` names.
 fn write_output_file(path: &Path, text: &str) -> Result<()> {
     let content = format!("{}\n", text.trim_end_matches('\n'));
     // The file is world-readable, because metrics collectors run as other users.

@@ -28,14 +28,14 @@ use crate::report::{self, format};
 ///
 /// Examples:
 ///   mfsctl support-bundle
-///   mfsctl support-bundle --to /tmp/case-1234.tar.gz --since 6h
+///   mfsctl support-bundle --output /tmp/case-1234.tar.gz --since 6h
 ///   mfsctl support-bundle --format json | jq .missing
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct SupportBundleArgs {
     /// File to write, or a directory to create it in
-    #[arg(long, value_name = "FILE", default_value = ".")]
-    pub to: PathBuf,
+    #[arg(long, alias = "to", value_name = "FILE", default_value = ".")]
+    pub output: PathBuf,
     /// Only logs since this time (10m, 2h, yesterday, 19:30, RFC 3339)
     #[arg(long, value_name = "WHEN", default_value = "24h")]
     pub since: String,
@@ -61,18 +61,21 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
         cluster.name.chars().map(sanitize).collect::<String>(),
         now.strftime("%Y%m%dT%H%M%S")
     );
-    let path =
-        if args.to.is_dir() { args.to.join(format!("{root}.tar.gz")) } else { args.to.clone() };
+    let path = if args.output.is_dir() {
+        args.output.join(format!("{root}.tar.gz"))
+    } else {
+        args.output.clone()
+    };
 
     if path.symlink_metadata().is_ok() {
         return Err(Error::input(format!("{}: the file already exists", path.display()))
-            .hint("name another file with --to"));
+            .hint("name another file with --output"));
     }
 
     let parent = parent_directory(&path);
     if !parent.is_dir() {
         return Err(Error::input(format!("{}: no such directory", parent.display()))
-            .hint("name a file in an existing directory with --to"));
+            .hint("name a file in an existing directory with --output"));
     }
 
     report::print_message(&format!("querying {} …", format_count(cluster.nodes.len(), "node")));
@@ -85,7 +88,7 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
     let contents =
         write::write_support_bundle(&path, &root, &now, &cluster, &collected).map_err(|error| {
             Error::failed(error.to_string()).hint(
-                "its directory must be writable and have free space; choose another with --to",
+                "its directory must be writable and have free space; choose another with --output",
             )
         })?;
 

@@ -49,9 +49,10 @@ use crate::workflow::switchover::WarmWaitOptions;
 /// daemons. If a node does not come back in time, the upgrade stops, leaves the
 /// other nodes unchanged, and shows the state.
 ///
-/// From MooseFS 3 to 4: use --to 4. Once MooseFS 4 has saved the metadata, there is
-/// no way back; the old metadata is kept as a backup. Nodes of both versions work
-/// together until all are done. Then `version` in the inventory is changed too.
+/// From MooseFS 3 to 4: use --to-version 4. Once MooseFS 4 has saved the metadata,
+/// there is no way back; the old metadata is kept as a backup. Nodes of both
+/// versions work together until all are done. Then `version` in the inventory is
+/// changed too.
 ///
 /// `upgrade drbd` changes the masters from DRBD 8.4 to 9; first install DRBD 9 on
 /// both. The standby loads it, gets a new copy of the metadata volume, compares it,
@@ -68,8 +69,8 @@ use crate::workflow::switchover::WarmWaitOptions;
 ///
 /// Examples:
 ///   mfsctl upgrade all --dry-run
-///   mfsctl upgrade all --to 3.0.118
-///   mfsctl upgrade all --to 4
+///   mfsctl upgrade all --to-version 3.0.118
+///   mfsctl upgrade all --to-version 4
 ///   mfsctl upgrade chunkservers --accept-goal-1 --yes
 ///   mfsctl upgrade drbd --dry-run
 #[derive(Debug, clap::Args)]
@@ -80,8 +81,8 @@ pub struct UpgradeArgs {
     what: UpgradeScope,
     /// Version: 4, 3.0.118 or the full version of a package [default: the newest of the inventory's
     /// major version that all nodes can install]
-    #[arg(long, value_name = "VERSION", value_parser = parse_version_arg)]
-    to: Option<String>,
+    #[arg(long, alias = "to", value_name = "VERSION", value_parser = parse_version_arg)]
+    to_version: Option<String>,
     /// Run the preflight checks, print the plan and stop; also updates the package lists
     #[arg(long)]
     dry_run: bool,
@@ -94,8 +95,14 @@ pub struct UpgradeArgs {
     #[command(flatten)]
     warm_wait: WarmWaitOptions,
     /// Timeout for a node to come back, and for the cluster to recover
-    #[arg(long, default_value = "15m", value_name = "TIME", value_parser = parse_duration_arg)]
-    wait: Duration,
+    #[arg(
+        long,
+        alias = "wait",
+        default_value = "15m",
+        value_name = "TIME",
+        value_parser = parse_duration_arg
+    )]
+    wait_timeout: Duration,
     /// How long a daemon may take to stop before it is killed
     #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_duration_arg)]
     stop_within: Duration,
@@ -127,7 +134,7 @@ fn format_irreversible_upgrade_warning(old_version: &str, new_version: &str) -> 
     )
 }
 
-/// Validates the value of `--to`: a MooseFS or package version that starts with a digit and
+/// Validates the value of `--to-version`: a MooseFS or package version that starts with a digit and
 /// contains only characters that apt and dnf allow.
 fn parse_version_arg(text: &str) -> std::result::Result<String, String> {
     let is_valid = text.starts_with(|c: char| c.is_ascii_digit())
@@ -179,7 +186,7 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
     }
     let mut cluster = context.load_cluster()?;
     let inventory_line = cluster.moosefs.version;
-    if let Some(line) = args.to.as_deref().and_then(upgrade::release_line_of) {
+    if let Some(line) = args.to_version.as_deref().and_then(upgrade::release_line_of) {
         cluster.moosefs.version = line;
     }
 
@@ -303,8 +310,12 @@ fn check_and_confirm_upgrade<'a>(
     let mut required_checks = Vec::new();
     let mut documents = Vec::new();
     for part in parts {
-        let role_upgrade =
-            state.remaining_upgrade(cluster, *part, args.to.as_deref(), args.stop_within)?;
+        let role_upgrade = state.remaining_upgrade(
+            cluster,
+            *part,
+            args.to_version.as_deref(),
+            args.stop_within,
+        )?;
         let preflight =
             state.evaluate_preflight(cluster, &role_upgrade, parts.len() > 1, args.accept_goal_1);
         let plan = role_upgrade.plan_for_nodes(
@@ -349,7 +360,7 @@ fn check_and_confirm_upgrade<'a>(
 
     ensure_preflight_passed(&operation, &required_checks, &[])?;
     let is_done = role_upgrades.iter().all(RoleUpgrade::is_done);
-    if args.to.is_none() && is_done {
+    if args.to_version.is_none() && is_done {
         print_repository_notes(cluster, &state, parts);
     }
     if args.dry_run || is_done {
@@ -380,14 +391,14 @@ fn observe_settled_cluster(
         let role_upgrade = state.remaining_upgrade(
             operation.cluster,
             UpgradePart::Chunkservers,
-            args.to.as_deref(),
+            args.to_version.as_deref(),
             args.stop_within,
         )?;
         if chunkservers::settle_after_interrupted_upgrade(
             operation,
             &state,
             &role_upgrade,
-            args.wait,
+            args.wait_timeout,
         ) {
             state = UpgradeState::observe(operation, None, false)?;
         }
@@ -439,8 +450,8 @@ fn print_repository_notes(cluster: &Cluster, state: &UpgradeState, parts: &[Upgr
     {
         let names = names.join(", ");
         report::print_message(&format!(
-            "MooseFS {newest} is not in the repositories of {names}: an upgrade without --to waits \
-             for them"
+            "MooseFS {newest} is not in the repositories of {names}: an upgrade without \
+             --to-version waits for them"
         ));
     }
 }

@@ -241,9 +241,13 @@ impl HostFacts {
 }
 
 /// Returns the mfsctl command line that upgrades MooseFS to releases with all capabilities. Without
-/// `--to`, an upgrade stays within the inventory's version line.
+/// `--to-version`, an upgrade stays within the inventory's version line.
 pub fn upgrade_command(line: VersionLine) -> &'static str {
-    if line == VersionLine::V2 { "mfsctl upgrade all --to 3.0" } else { "mfsctl upgrade all" }
+    if line == VersionLine::V2 {
+        "mfsctl upgrade all --to-version 3.0"
+    } else {
+        "mfsctl upgrade all"
+    }
 }
 
 /// Returns whether this DRBD version loses its activity log in a resize and writes a new one only

@@ -465,7 +465,7 @@ mod tests {
         let report = report_with_chunks(&[], [0, 0, 0]);
         let assessment = assess_machines(&report, &["node1"]);
         assert_eq!(failed_check_names(&assessment), ["master"]);
-        assert!(assessment.checks.iter().any(|r| r.fix.contains("switchover --to node2")));
+        assert!(assessment.checks.iter().any(|r| r.fix.contains("switchover --promote node2")));
         assert_eq!(assess_machines(&report, &["node2"]).safety, StopSafety::Safe);
         assert!(
             failed_check_names(&assess_machines(&report, &["node1", "node2"])).contains(&"master")

@@ -651,14 +651,14 @@ mod tests {
 
         let fix = fixture(old, four).preflight_result("same-versions").fix;
         assert!(
-            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` switches over")
+            fix.starts_with("`mfsctl upgrade masters --to-version 4.57.6` switches over")
                 && fix.contains("node1 too: it cannot read what node2"),
             "{fix}"
         );
 
         let fix = fixture(four, old).preflight_result("same-versions").fix;
         assert!(
-            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` upgrades node2 first"),
+            fix.starts_with("`mfsctl upgrade masters --to-version 4.57.6` upgrades node2 first"),
             "{fix}"
         );
     }
@@ -693,7 +693,7 @@ mod tests {
 
         let fix = fixture.preflight_result("same-versions").fix;
         assert!(
-            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up")
+            fix.starts_with("`mfsctl upgrade masters --to-version 4.57.6` backs up")
                 && fix.contains("MooseFS 3.0.117 cannot read"),
             "{fix}"
         );

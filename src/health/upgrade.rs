@@ -350,8 +350,8 @@ pub fn choose_target_version(
 }
 
 /// Returns the newest release in the inventory's line that any node can get, and the nodes whose
-/// repositories lack it. An upgrade without `--to` is held back by these nodes. Returns `None` if
-/// there are none. Parts after `last` do not count.
+/// repositories lack it. An upgrade without `--to-version` is held back by these nodes. Returns
+/// `None` if there are none. Parts after `last` do not count.
 pub fn nodes_without_newest_release<'a>(
     cluster: &'a Cluster,
     last: UpgradePart,
@@ -550,7 +550,7 @@ mod tests {
                     .unwrap()
                     .remove("3.0.118-1");
             }),
-            ("packages-offered", "`mfsctl upgrade all --to 3` upgrades to it", |s| {
+            ("packages-offered", "`mfsctl upgrade all --to-version 3` upgrades to it", |s| {
                 s.releases_mut("node5").offers.clear()
             }),
             ("packages-offered", "moosefs-chunkserver is not installed", |s| {
@@ -631,20 +631,21 @@ mod tests {
         fixture.version = "3.0.119-1".to_owned();
         let (failed, messages) = fixture.failed_checks(UpgradePart::Chunkservers);
         assert!(
-            failed == ["order"] && messages.contains("`mfsctl upgrade chunkservers --to 3.0.118`"),
+            failed == ["order"]
+                && messages.contains("`mfsctl upgrade chunkservers --to-version 3.0.118`"),
             "{messages}"
         );
 
         fixture.set_installed("node3", "chunkserver", "3.0.119-1");
         assert!(
-            !fixture.failed_checks(UpgradePart::Chunkservers).1.contains("--to 3.0.11"),
+            !fixture.failed_checks(UpgradePart::Chunkservers).1.contains("--to-version 3.0.11"),
             "one would have to go back"
         );
 
         fixture.set_installed("node3", "chunkserver", "3.0.117-1");
         fixture.set_installed("node2", "metalogger", "3.0.117-1");
         assert!(
-            !fixture.failed_checks(UpgradePart::Chunkservers).1.contains("--to 3.0.11"),
+            !fixture.failed_checks(UpgradePart::Chunkservers).1.contains("--to-version 3.0.11"),
             "the chunkservers have that already"
         );
     }

@@ -116,8 +116,8 @@ fn prune_backups(
     let jobs = ClusterJobs::read(operation);
     if jobs.merged.pause.is_paused() || (jobs.answered.is_empty() && !jobs.failures.is_empty()) {
         report::print_message(
-            "warning: --keep is ignored, because expiry is paused or its state is unknown: see \
-             `mfsctl jobs list`",
+            "warning: --keep-last is ignored, because expiry is paused or its state is unknown: \
+             see `mfsctl jobs list`",
         );
         return Ok(Vec::new());
     }

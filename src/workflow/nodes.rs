@@ -27,9 +27,17 @@ pub fn select_nodes(cluster: &Cluster, expression: &str) -> Result<BTreeSet<Stri
 pub fn require_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node> {
     cluster.node(name).ok_or_else(|| {
         let known: Vec<&str> = cluster.nodes.iter().map(|n| n.name.as_str()).collect();
-        Error::input(format!("the inventory has no node {}", quote_if_needed(name)))
-            .hint(format!("its nodes are {}", format_word_list(&known)))
+        let hint = match find_node_by_address(cluster, name) {
+            Some(node) => format!("that is the address of {}: write its name", node.name),
+            None => format!("its nodes are {}", format_word_list(&known)),
+        };
+        Error::input(format!("the inventory has no node {}", quote_if_needed(name))).hint(hint)
     })
+}
+
+/// Returns the node whose address in the inventory is `text`.
+pub fn find_node_by_address<'a>(cluster: &'a Cluster, text: &str) -> Option<&'a Node> {
+    cluster.nodes.iter().find(|node| text.parse() == Ok(node.address))
 }
 
 /// Returns the master with this name, or an input error that names `flag` and the masters.

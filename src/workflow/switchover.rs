@@ -172,7 +172,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
 
     let mut operation = Operation::new(context, &cluster)?;
     if let Some(name) = &request.to {
-        require_master(&cluster, "--to", name)?;
+        require_master(&cluster, "--promote", name)?;
     }
 
     let mut snapshot =

@@ -2,7 +2,7 @@
 
 use super::{cluster, run_command, run_command_on};
 
-const FORCE: &str = "failover --force --to m1 --yes";
+const FORCE: &str = "failover --force --promote m1 --yes";
 const LOSS: &str = "the last changes that were acknowledged from memory";
 const GIVE_UP: &str = "give up the last changes";
 
@@ -55,7 +55,7 @@ fn a_master_that_needs_no_tail_needs_no_flag() {
 #[test]
 fn the_remedy_of_the_finding_leads_to_the_flag() {
     let status = run_command("alone awaiting: status --format json");
-    let remedy = status.split('`').find(|text| text.contains("--force --to m1"));
+    let remedy = status.split('`').find(|text| text.contains("--force --promote m1"));
     let command_line = remedy.unwrap_or_else(|| panic!("{status}")).trim_start_matches("mfsctl ");
 
     let preview = run_command(&format!("alone awaiting: {command_line}"));

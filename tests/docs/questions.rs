@@ -46,7 +46,7 @@ const QUESTIONS: &[(&str, &str, &str)] = &[
     (
         "How do I back up the metadata every hour?",
         "cron backup",
-        "backup-meta --to /backup/mfs --keep 48 --quiet",
+        "backup-meta --to /backup/mfs --keep-last 48 --quiet",
     ),
     ("How do I get alerts in Slack or by mail?", "alerts", "notify:"),
     ("How do I get a dashboard in Grafana?", "grafana", "grafana/mfsctl.json"),

@@ -24,7 +24,7 @@ const COMMAND_LINES: [(&str, &str); 13] = [
     ("maintenance on", "node3 VALUE"),
     ("quota set", "/a VALUE"),
     ("reboot", "node3 VALUE"),
-    ("support-bundle", "--to DIRECTORY/missing/bundle.tar.gz VALUE"),
+    ("support-bundle", "--output DIRECTORY/missing/bundle.tar.gz VALUE"),
     ("tenant add", "new --client node6 --dry-run VALUE"),
     ("trash purge", "a VALUE"),
     ("trash restore", "a VALUE"),

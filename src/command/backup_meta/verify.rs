@@ -153,8 +153,8 @@ fn check_backup_integrity(backup: &Path) -> Result<BackupManifest> {
     archive::verify_checksums(backup)
         .map_err(|error| classify_checksum_error(backup, error))
         .inspect_err(|error| {
-            // Otherwise `--keep` would treat this as the newest verified backup, and remove the one
-            // that really is.
+            // Otherwise `--keep-last` would treat this as the newest verified backup, and remove
+            // the one that really is.
             if error.kind == ErrorKind::Refused {
                 RestoreProof::remove(backup);
             }

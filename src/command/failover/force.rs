@@ -141,19 +141,20 @@ fn report_already_primary(
         )))
 }
 
-/// Returns the master that the flags select for promotion: the one given with `--to`, or the peer
-/// of the one given with `--dead`. Returns `None` if neither flag is given.
+/// Returns the master that the flags select for promotion: the one given with `--promote`, or the
+/// peer of the one given with `--dead`. Returns `None` if neither flag is given.
 fn target_from_flags<'a>(cluster: &'a Cluster, args: &FailoverArgs) -> Result<Option<&'a Node>> {
     let resolve = |flag: &str, name: &Option<String>| {
         name.as_deref().map(|name| require_master(cluster, flag, name)).transpose()
     };
-    let to = resolve("--to", &args.to)?;
+    let to = resolve("--promote", &args.to)?;
     let dead = resolve("--dead", &args.dead)?;
 
     if let Some(to) = to
         && args.to == args.dead
     {
-        let message = format!("--to {0} --dead {0}: a node that is dead cannot take over", to.name);
+        let message =
+            format!("--promote {0} --dead {0}: a node that is dead cannot take over", to.name);
         return Err(Error::input(message).hint(masters_hint(cluster)));
     }
     Ok(to.or(dead.map(|dead| cluster.peer(dead))))
@@ -213,10 +214,10 @@ fn ambiguous_target_error(cluster: &Cluster, state: &ClusterState, reachable: &[
          that is not to serve, then run this again"
     } else if has_primary {
         "`mfsctl switchover` does a planned switchover; to force one of them to take over, name it \
-         with --to NODE"
+         with --promote NODE"
     } else {
         "neither master is serving, and they are not in sync: `mfsctl split-brain show` compares \
-         their data; then name one with --to NODE"
+         their data; then name one with --promote NODE"
     };
     Error::new(ErrorKind::Refused, "both masters can be reached").nothing_changed().hint(hint)
 }

@@ -31,8 +31,8 @@ use crate::workflow::switchover::{SwitchoverDirection, perform_nested_switchover
 
 /// The note that distinguishes this command's maintenance mode from an operator's.
 const MAINTENANCE_NOTE: &str = "rolling reboot";
-/// When the maintenance mode ends by itself, unless `--wait` is longer. It has to cover the scan of
-/// the disks too.
+/// When the maintenance mode ends by itself, unless `--wait-timeout` is longer. It has to cover the
+/// scan of the disks too.
 const MAINTENANCE_DURATION: Duration = Duration::from_secs(3600);
 
 /// A confirmed rolling reboot.
@@ -148,7 +148,7 @@ impl RollingReboot<'_> {
             start_maintenance(
                 &mut self.operation,
                 &server,
-                MAINTENANCE_DURATION.max(self.args.wait),
+                MAINTENANCE_DURATION.max(self.args.wait_timeout),
                 MAINTENANCE_NOTE,
             )
             .map_err(Error::failed)?;
@@ -246,8 +246,10 @@ impl RollingReboot<'_> {
         let mut replication = StallTimer::default();
         let mut last_resync_percent = None;
         let mut failed = Vec::new();
-        let waited =
-            self.operation.wait_until(condition, self.args.wait, |operation, last_progress| {
+        let waited = self.operation.wait_until(
+            condition,
+            self.args.wait_timeout,
+            |operation, last_progress| {
                 self.snapshot = take_snapshot_quietly(operation);
                 let nodes = [node.name.clone()].into();
                 mark_idle_clients(&mut operation.fleet, &mut self.snapshot.report, &nodes);
@@ -281,7 +283,8 @@ impl RollingReboot<'_> {
                 } else {
                     Err(failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
                 }
-            });
+            },
+        );
         let hints = failed.iter().map(|check| format!("{}: {}", check.name, check.fix));
         waited
             .map_err(|reason| Error::failed(self.operation.masker.mask(&reason)).with_hints(hints))
@@ -298,7 +301,7 @@ impl RollingReboot<'_> {
         let mut boot_id = String::new();
         let waited = self.operation.wait_until(
             &format!("{} {event}", node.name),
-            self.args.wait,
+            self.args.wait_timeout,
             |operation, _| {
                 let answer = query_boot_facts(operation, node, false)
                     .map_err(|error| error.message())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{ScaleRequest, find_requested_node, print_scale_result};
+use crate::cli::usage::NODE_ADD_TIP;
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::{self, HostResults};
@@ -25,6 +26,7 @@ use crate::workflow::change::{
 };
 use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::inventory_copy::store_inventory_copy;
+use crate::workflow::nodes::find_node_by_address;
 use crate::workflow::observe::{start_operation_with_snapshot, take_snapshot_quietly};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished_error;
@@ -62,7 +64,10 @@ fn provisioning_scopes(cluster: &Cluster, request: &ScaleRequest) -> Vec<PlanSco
 /// uses it. Cancels a started or completed removal of it first.
 pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Result<()> {
     let cluster = context.load_cluster()?;
-    let node = find_requested_node(&cluster, request)?;
+    let is_unlisted = cluster.node(request.node).is_none()
+        && find_node_by_address(&cluster, request.node).is_none();
+    let node = find_requested_node(&cluster, request)
+        .map_err(|error| if is_unlisted { error.hint(NODE_ADD_TIP) } else { error })?;
     let provision = playbook::load_embedded_playbook("provision")?;
     let (mut operation, mut observed) = start_operation_with_snapshot(
         context,

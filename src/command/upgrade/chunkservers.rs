@@ -46,7 +46,7 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
     if state.chunkserver_in_progress(cluster).is_none() {
         let _ = wait_for_full_replication(
             &mut job.operation,
-            job.args.wait.min(COUNTER_SETTLE_TIMEOUT),
+            job.args.wait_timeout.min(COUNTER_SETTLE_TIMEOUT),
         );
         (state, role_upgrade) = job.observe(None)?;
     }
@@ -156,7 +156,7 @@ fn are_all_transient(failed: &[CheckResult]) -> bool {
     !failed.is_empty() && failed.iter().all(|check| transient_checks.contains(&check.name))
 }
 
-/// Waits up to `--wait` for transient preflight failures to clear, refreshing `state` and
+/// Waits up to `--wait-timeout` for transient preflight failures to clear, refreshing `state` and
 /// `role_upgrade`, and returns the checks that still fail.
 ///
 /// A rebooting machine or a raised goal should not end an upgrade that runs all night.
@@ -166,7 +166,7 @@ fn wait_for_preflight(
     state: &mut UpgradeState,
     role_upgrade: &mut RoleUpgrade,
 ) -> Vec<CheckResult> {
-    let deadline = Instant::now() + job.args.wait;
+    let deadline = Instant::now() + job.args.wait_timeout;
     let mut failed = failed_preflight_checks(job, state, role_upgrade);
     if let Some(first) = failed.first().filter(|_| are_all_transient(&failed)) {
         job.operation
@@ -232,10 +232,10 @@ fn upgrade_one_chunkserver(
             operation,
             restart,
             index + 1 == restarts.len(),
-            job.args.wait,
+            job.args.wait_timeout,
         )?;
         maintenance::end_maintenance(operation, restart.entry)?;
-        wait_for_full_replication(operation, job.args.wait)?;
+        wait_for_full_replication(operation, job.args.wait_timeout)?;
     }
 
     done.extend(apply_plan_to_node(operation, &site_hooks, &node.name)?);

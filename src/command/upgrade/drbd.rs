@@ -33,12 +33,12 @@ const DRBD_UPGRADE_PLAYBOOK: &str = "upgrade-drbd";
 const MAX_ROUNDS: usize = 10;
 
 /// Runs `mfsctl upgrade drbd`: switches both masters to the installed DRBD 9 module, with one
-/// switchover in between. Rejects `--to`.
+/// switchover in between. Rejects `--to-version`.
 pub fn run_upgrade_drbd(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
-    if args.to.is_some() {
+    if args.to_version.is_some() {
         return Err(Error::input(
-            "--to: the version of DRBD is determined by the packages that you installed on the \
-             masters",
+            "--to-version: the version of DRBD is determined by the packages that you installed on \
+             the masters",
         ));
     }
     let mut changed = false;

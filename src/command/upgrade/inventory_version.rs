@@ -33,7 +33,7 @@ pub fn update_inventory_version(
     if !behind.is_empty() {
         report::print_message(&format!(
             "the inventory still says MooseFS {old}: {} still have it, or cannot be reached; \
-             continue with `mfsctl upgrade all --to {new}`",
+             continue with `mfsctl upgrade all --to-version {new}`",
             behind.join(", ")
         ));
         return Ok(());

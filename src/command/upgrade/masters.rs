@@ -50,7 +50,8 @@ fn add_no_standby_warning(error: Error, node: &str, version: &str) -> Error {
     error
         .with_details(&format!("\n  {node} cannot take over until it has MooseFS {version} too"))
         .hint(format!(
-            "there is no standby until then: continue with `mfsctl upgrade masters --to {version}`"
+            "there is no standby until then: continue with `mfsctl upgrade masters --to-version \
+             {version}`"
         ))
 }
 
@@ -321,8 +322,8 @@ fn evaluate_switchover_preflight(
 /// in mfsctl's state directory.
 ///
 /// `incompatible_version` is set if the current release cannot read the metadata after the upgrade.
-/// The backup then gets its own `before-moosefs-VERSION` directory, so that no `--keep` prunes it.
-/// A new release line is named by its major version only.
+/// The backup then gets its own `before-moosefs-VERSION` directory, so that no `--keep-last` prunes
+/// it. A new release line is named by its major version only.
 fn upgrade_backup_directory(
     base_dir: Option<&Path>,
     incompatible_version: Option<&str>,
@@ -476,7 +477,7 @@ mod tests {
              4.59.2 too"
         );
         assert!(
-            error.hints[1].ends_with("`mfsctl upgrade masters --to 4.59.2`"),
+            error.hints[1].ends_with("`mfsctl upgrade masters --to-version 4.59.2`"),
             "{:?}",
             error.hints
         );

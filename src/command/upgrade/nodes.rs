@@ -46,7 +46,8 @@ pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
             Err("stopped by the operator before it was changed".to_owned())
         } else {
             apply_plan_to_node(&mut job.operation, &plan, &node.name).and_then(|done| {
-                wait_for_new_program(&mut job.operation, node, part, job.args.wait).map(|()| done)
+                wait_for_new_program(&mut job.operation, node, part, job.args.wait_timeout)
+                    .map(|()| done)
             })
         };
 

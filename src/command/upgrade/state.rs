@@ -183,7 +183,7 @@ impl UpgradeState {
                 .map_err(|e| {
                     Error::refused(format!("packages-offered: {e}")).hint(
                         "set up a repository with this version on every node (`mfsctl docs where \
-                         packages come from`), or choose another version with --to",
+                         packages come from`), or choose another version with --to-version",
                     )
                 })?;
         let mut upgrading =

@@ -30,7 +30,7 @@ super::entries! {
         "This master has lost its memory while memory commit was active. Only its peer may have \
          the last acknowledged changes, so mfsmaster does not start until the peer answers.",
         "Bring back the other master, or the network between them. If it is lost for good, \
-         `mfsctl failover --force --to NODE --dry-run` shows how to continue without those \
+         `mfsctl failover --force --promote NODE --dry-run` shows how to continue without those \
          changes.";
     WARM_REPLAY_FAILED: Warning "warm-replay-failed",
         "mfsmaster on the standby refused to replay a change",

@@ -15,7 +15,7 @@ super::entries! {
         "mfsctl selects packages, settings and repositories from the inventory, so the next \
          `mfsctl provision` would install the wrong ones.",
         "Set `moosefs.version` in the inventory to the running version, or upgrade the cluster: \
-         `mfsctl upgrade all --to 4`.";
+         `mfsctl upgrade all --to-version 4`.";
     SECURITY_FIXES_MISSING: Notice "security-fixes-missing",
         "the MooseFS release lacks known security fixes",
         "Whoever can reach MooseFS's ports may be able to exploit known faults, unless your \
@@ -51,7 +51,7 @@ super::entries! {
         "Package upgrades do not restart a running daemon. The new version would start at the next \
          crash or reboot.",
         "`systemctl restart PACKAGE` on the node, one chunkserver at a time. For the master, \
-         specify its new version: `mfsctl upgrade masters --to 3.0.118`.";
+         specify its new version: `mfsctl upgrade masters --to-version 3.0.118`.";
     CHUNKS_OF_ANOTHER: Critical "foreign-chunks",
         "a chunkserver, or one of its disks, belongs to another MooseFS cluster",
         "The daemon stops with exit status 0, or the master refuses it. None of its chunks can be \

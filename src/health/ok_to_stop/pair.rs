@@ -111,7 +111,7 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
                 format!("{} is active, but {} cannot be reached", active.name, remaining.name)
             }
         };
-        let fix = format!("switch over first: `mfsctl switchover --to {}`", remaining.name);
+        let fix = format!("switch over first: `mfsctl switchover --promote {}`", remaining.name);
         return CheckResult::new(false, measured, expected, fix);
     }
 

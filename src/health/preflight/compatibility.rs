@@ -97,19 +97,19 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     let fix = if is_one_way {
         let from = &context.from.name;
         let to = &context.to.name;
-        // Without `--to` the upgrade stays in the inventory's release line, which the standby's
-        // version may have left.
+        // Without `--to-version` the upgrade stays in the inventory's release line, which the
+        // standby's version may have left.
         let version = to_packages.version("moosefs-master").map_or("", upstream_version);
         format!(
-            "`mfsctl upgrade masters --to {version}` switches over and upgrades {from} too: it \
-             cannot read what {to} will save, so there is no way back, and no standby until then. \
-             Before a switchover without that command, run `mfsctl backup-meta`"
+            "`mfsctl upgrade masters --to-version {version}` switches over and upgrades {from} \
+             too: it cannot read what {to} will save, so there is no way back, and no standby \
+             until then. Before a switchover without that command, run `mfsctl backup-meta`"
         )
     } else {
         let version = from_packages.version("moosefs-master").map_or("VERSION", upstream_version);
         format!(
-            "`mfsctl upgrade masters --to {version}` upgrades {} first: it cannot read all that a \
-             newer master writes",
+            "`mfsctl upgrade masters --to-version {version}` upgrades {} first: it cannot read all \
+             that a newer master writes",
             context.to.name
         )
     };
@@ -133,8 +133,9 @@ pub fn check_metadata_format_reversible(
     let name = &node.name;
     let version = upstream_version(installed);
     let fix = format!(
-        "`mfsctl upgrade masters --to {version}` backs up the metadata, then switches over: \
-         MooseFS {running_version} cannot read what {name} will save, so there is no way back"
+        "`mfsctl upgrade masters --to-version {version}` backs up the metadata, then switches \
+         over: MooseFS {running_version} cannot read what {name} will save, so there is no way \
+         back"
     );
     let measured = format!("MooseFS {running_version} runs, {name} would start {version}");
     let expected = "a version whose metadata the running version can read";

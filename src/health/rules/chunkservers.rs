@@ -146,7 +146,7 @@ pub fn check_chunkserver_versions(report: &ClusterReport, findings: &mut Finding
         if version == master_report.version {
             findings.add_ok(&name, message, expected);
         } else if version > master_report.version {
-            let fix = format!("run `mfsctl upgrade masters --to {version}`");
+            let fix = format!("run `mfsctl upgrade masters --to-version {version}`");
             findings.add_with_fix(
                 &moosefs::CHUNKSERVER_NEWER,
                 &name,
@@ -156,8 +156,8 @@ pub fn check_chunkserver_versions(report: &ClusterReport, findings: &mut Finding
             );
         } else {
             let fix = format!(
-                "run `mfsctl upgrade chunkservers --to {}`: it upgrades one chunkserver at a time, \
-                 and also restarts outdated processes",
+                "run `mfsctl upgrade chunkservers --to-version {}`: it upgrades one chunkserver at \
+                 a time, and also restarts outdated processes",
                 master_report.version
             );
             findings.add_with_fix(

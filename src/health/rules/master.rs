@@ -64,7 +64,7 @@ pub fn check_master_release_line(report: &ClusterReport, findings: &mut Findings
         let running_major = master_report.version.major;
         let edit_inventory = format!("set moosefs.version to {running_major} in the inventory");
         let fix = if running_major < major {
-            format!("run `mfsctl upgrade all --to {line}`, or {edit_inventory}")
+            format!("run `mfsctl upgrade all --to-version {line}`, or {edit_inventory}")
         } else {
             edit_inventory
         };

@@ -177,9 +177,9 @@ fn check_drbd_module_versions(report: &ClusterReport, findings: &mut Findings) {
 
 /// Reports if the masters have different versions of moosefs-master installed.
 fn check_master_package_versions(report: &ClusterReport, findings: &mut Findings) {
-    // Without `--to` the upgrade stays in the inventory's release line, which the newer version may
-    // have left.
-    let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
+    // Without `--to-version` the upgrade stays in the inventory's release line, which the newer
+    // version may have left.
+    let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to-version {newest}`");
     let definition = &pair::MASTER_PACKAGES_DIFFER;
     check_same_version_on_masters(
         report,
@@ -225,21 +225,21 @@ fn check_running_daemon_versions(
             "master" => old_master_process_fix(report, version, installed),
             // A nightly update may have reached only some machines.
             _ if serving < installed => {
-                format!("`mfsctl upgrade all --to {installed}`: the masters come first")
+                format!("`mfsctl upgrade all --to-version {installed}`: the masters come first")
             }
             "chunkserver"
                 if report.inventory_node(view).is_some_and(|node| !node.instances.is_empty()) =>
             {
-                format!("`mfsctl upgrade chunkservers --to {serving}`")
+                format!("`mfsctl upgrade chunkservers --to-version {serving}`")
             }
             "chunkserver" => format!(
                 "`systemctl restart {package}` on the node, one chunkserver at a time, or `mfsctl \
-                 upgrade chunkservers --to {serving}`{}",
+                 upgrade chunkservers --to-version {serving}`{}",
                 super::disks::restart_caveat(report)
             ),
             _ => format!(
-                "`systemctl restart {package}` on the node, or `mfsctl upgrade {daemon}s --to \
-                 {serving}`"
+                "`systemctl restart {package}` on the node, or `mfsctl upgrade {daemon}s \
+                 --to-version {serving}`"
             ),
         };
 
@@ -273,8 +273,8 @@ fn old_master_process_fix(
     }
 
     let upgrade = format!(
-        "`mfsctl upgrade masters --to {installed}`: it backs up the metadata, and upgrades both \
-         masters"
+        "`mfsctl upgrade masters --to-version {installed}`: it backs up the metadata, and upgrades \
+         both masters"
     );
     if !is_one_way {
         return upgrade;

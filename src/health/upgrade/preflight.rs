@@ -163,9 +163,9 @@ fn check_no_downgrade(context: &UpgradeContext) -> CheckResult {
          restore the backup from before the upgrade while MooseFS 4 is installed: everything since \
          then would be lost, and it would still be MooseFS 4"
     } else {
-        "mfsctl never downgrades: choose a version with --to that is not older; to finish an \
-         interrupted upgrade, choose its target version. To downgrade by hand without data loss: \
-         `mfsctl docs downgrade`"
+        "mfsctl never downgrades: choose a version with --to-version that is not older; to finish \
+         an interrupted upgrade, choose its target version. To downgrade by hand without data \
+         loss: `mfsctl docs downgrade`"
     };
 
     result_from_faults(
@@ -206,7 +206,7 @@ fn check_packages_offered(context: &UpgradeContext) -> CheckResult {
     let mut fix = format!(
         "set up a repository with that version on every node (repositories in the inventory, then \
          `mfsctl provision`); if the repositories have a newer version instead, `mfsctl upgrade \
-         all --to {line}` upgrades to it"
+         all --to-version {line}` upgrades to it"
     );
     if let Some(name) = master_with_older_os(context) {
         fix = format!(
@@ -312,7 +312,8 @@ fn check_upgrade_order(context: &UpgradeContext) -> CheckResult {
         .to_owned();
     if let Some(version) = intermediate_version(context) {
         fix += &format!(
-            "; or upgrade to the version that those nodes have: `mfsctl upgrade {} --to {version}`",
+            "; or upgrade to the version that those nodes have: `mfsctl upgrade {} --to-version \
+             {version}`",
             context.part.as_str()
         );
     }

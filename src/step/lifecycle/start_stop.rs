@@ -189,7 +189,7 @@ fn plan_come_back(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         ha_agent::refuse_unrequested_upgrade(view, |new| {
             format!(
                 "`mfsctl start --accept same-versions` saves a copy of the metadata and continues; \
-                 then run `mfsctl upgrade all --to {new}`"
+                 then run `mfsctl upgrade all --to-version {new}`"
             )
         })?;
         actions.push(HostAction::run(
@@ -487,7 +487,7 @@ mod tests {
         );
         assert!(
             refusal.fix.starts_with("`mfsctl start --accept same-versions`")
-                && refusal.fix.contains("--to 4.59.2`"),
+                && refusal.fix.contains("--to-version 4.59.2`"),
             "{refusal:?}"
         );
     }

@@ -147,7 +147,7 @@ fn takeover_note(
     let (own_version, later) =
         both.filter(|(own_version, later)| !capability::can_take_over_from(*own_version, *later))?;
 
-    let fix = format!("`mfsctl upgrade masters --to {later}` fixes this");
+    let fix = format!("`mfsctl upgrade masters --to-version {later}` fixes this");
     Some(format!("MooseFS {own_version} cannot take over from {later} on {}. {fix}", peer.name))
 }
 
@@ -323,7 +323,7 @@ mod tests {
             note.starts_with("node1, node2: MooseFS 2.0.91 cannot refuse chunkservers"),
             "{note}"
         );
-        assert!(note.ends_with("`mfsctl upgrade all --to 3.0` fixes this"), "{note}");
+        assert!(note.ends_with("`mfsctl upgrade all --to-version 3.0` fixes this"), "{note}");
     }
 
     #[test]
@@ -332,7 +332,7 @@ mod tests {
         for (node, version) in [("node1", "3.0.111-1"), ("node2", "3.0.118-1")] {
             world.install_package(node, "moosefs-master", version);
         }
-        let fix = "`mfsctl upgrade masters --to 3.0.118` fixes this";
+        let fix = "`mfsctl upgrade masters --to-version 3.0.118` fixes this";
         assert_eq!(
             version_limit_notes(&world.cluster, &world.state),
             [format!("node1: MooseFS 3.0.111 cannot take over from 3.0.118 on node2. {fix}")]

@@ -313,7 +313,7 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
                  still have {line}"
             ),
             fix: format!(
-                "finish it with `mfsctl upgrade all --to {upstream}`; that also changes \
+                "finish it with `mfsctl upgrade all --to-version {upstream}`; that also changes \
                  moosefs.version in the inventory. If only clients are to stay on {line}, change \
                  it yourself"
             ),
@@ -322,7 +322,7 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
 
     let fix = match release::compare_versions(upstream, line) {
         Ordering::Less => format!(
-            "upgrade with `mfsctl upgrade all --to {line}`, or set moosefs.version to the \
+            "upgrade with `mfsctl upgrade all --to-version {line}`, or set moosefs.version to the \
              installed version"
         ),
         _ => {
@@ -809,7 +809,7 @@ mod tests {
         world.cluster.moosefs.version = VersionLine::V4;
         assert!(
             render_outcome(&world.plan("node3", plan_packages))
-                .contains("mfsctl upgrade all --to 4"),
+                .contains("mfsctl upgrade all --to-version 4"),
             "the inventory is ahead"
         );
     }
@@ -821,7 +821,7 @@ mod tests {
         install_all_required(&mut world, "node6", "3.0.117-1");
         assert!(
             render_outcome(&world.plan("node6", plan_packages))
-                .contains("mfsctl upgrade all --to 4"),
+                .contains("mfsctl upgrade all --to-version 4"),
             "the masters are to be first"
         );
         for master in ["node1", "node2"] {

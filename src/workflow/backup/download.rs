@@ -137,7 +137,7 @@ fn attempt_download(
     if total > free_bytes {
         return Err(format!(
             "{total} bytes are to be copied, but only {free_bytes} are free on the control node; \
-             delete old backups manually: --keep deletes them only after a new backup"
+             delete old backups manually: --keep-last deletes them only after a new backup"
         ));
     }
 

@@ -61,8 +61,11 @@ pub const PAUSE_SCENARIOS: &[LabScenario] = &[
     ("backup_meta_prunes_nothing_during_the_pause", |w| {
         let directory = w.state_dir().join("backups");
         for _ in 0..2 {
-            w.mfsctl(&["backup-meta", "--to", directory.to_str().unwrap(), "--keep", "1"], 300)
-                .assert_output(&["--keep is ignored"]);
+            w.mfsctl(
+                &["backup-meta", "--to", directory.to_str().unwrap(), "--keep-last", "1"],
+                300,
+            )
+            .assert_output(&["--keep-last is ignored"]);
         }
         assert_eq!(backup::list_backups(&directory, "small").unwrap().len(), 2);
     }),

@@ -282,7 +282,7 @@ fn only_the_standby_can_be_stopped(w: &mut LabWorld) {
     w.mfsctl(&["stop", "m1", "--yes"], 180)
         .assert_exit(3)
         .assert_output(&["m1 is active", "mfsctl switchover"]);
-    w.mfsctl(&["ok-to-stop", "m1"], 120).assert_exit(3).assert_output(&["switchover --to m2"]);
+    w.mfsctl(&["ok-to-stop", "m1"], 120).assert_exit(3).assert_output(&["switchover --promote m2"]);
     w.mfsctl(&["stop", "m2", "--yes"], TIMEOUT_SECS).assert_exit(0);
     assert_eq!(w.try_sh("m2", "pgrep -x mfsmetalogger", 20).0, 1);
     // A switchover to the standby is refused, because it is stopped on purpose.

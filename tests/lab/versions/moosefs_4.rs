@@ -145,7 +145,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
         w.wait_until("m2", "dpkg-query -W -f '${Version}' moosefs-master | grep ^4", 10);
         w.mfsctl(&["failover", "--yes"], 400)
             .assert_exit(3)
-            .assert_output(&["same-versions", "mfsctl upgrade masters --to 4."]);
+            .assert_output(&["same-versions", "mfsctl upgrade masters --to-version 4."]);
         w.lab().cut_power("m1").unwrap();
         w.wait_until("cl", "timeout 20 grep before /mnt/t1/before", 300);
         w.sh("cl", "echo after >/mnt/t1/after && sync /mnt/t1/after");
@@ -204,9 +204,10 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
             w.wait_until_unlocked(["m1", "m2"]);
         }
 
-        w.mfsctl(&["provision", "--yes"], 300)
-            .assert_exit(3)
-            .assert_output(&["an upgrade from MooseFS 3 to 4.", "mfsctl upgrade all --to 4."]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(3).assert_output(&[
+            "an upgrade from MooseFS 3 to 4.",
+            "mfsctl upgrade all --to-version 4.",
+        ]);
         let run = w.mfsctl(&upgrade, 2 * TIMEOUT_SECS);
         println!("  the last run: {:.0} s", run.elapsed.as_secs_f64());
         client.finish_and_assert_no_loss("the upgrade");

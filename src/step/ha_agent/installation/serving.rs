@@ -61,7 +61,9 @@ pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> 
 
     if needs_restart {
         refuse_unrequested_upgrade(view, |new| {
-            format!("`mfsctl upgrade masters --to {new}` backs up the metadata and continues")
+            format!(
+                "`mfsctl upgrade masters --to-version {new}` backs up the metadata and continues"
+            )
         })?;
         actions.push(restart_master_action(view));
     } else if reload {
