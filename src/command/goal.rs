@@ -350,6 +350,7 @@ fn survey_goal_change(
     let master_report = files.query_master_report()?;
     let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
     let request = resolve_goal(&args.goal, master_report.version, classes)?;
+    files.ensure_policy_permitted(&request.policy)?;
 
     let mut sums = DirStats::default();
     let mut current_classes = Vec::new();

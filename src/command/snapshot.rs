@@ -151,10 +151,9 @@ fn run_snapshot_create(
                 Err(FilesError::Status(MasterStatus::ENOENT)) if to.is_none() => {
                     let parent =
                         files.lookup_path(directory).map_err(|e| error_with_path(directory, e))?;
-                    let created = files
-                        .create_directories(&[(parent.inode, DEFAULT_SNAPSHOT_DIR, parent.attr)])?
-                        .remove(0);
-                    created.map_err(|s| error_with_path(&target_dir, FilesError::Status(s)))?
+                    files
+                        .create_directory(parent.inode, DEFAULT_SNAPSHOT_DIR, parent.attr)
+                        .map_err(|e| error_with_path(&target_dir, e))?
                 }
                 found => found.map_err(|e| error_with_path(&target_dir, e))?,
             };

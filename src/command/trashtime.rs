@@ -96,8 +96,10 @@ fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Resul
     let paths = files::parse_paths(&args.targets.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
+    let mode = if args.only_raise { SetMode::Raise } else { SetMode::Set };
     let changes =
         files::with_operation_session(&mut operation, RequiredAccess::Write, |session| {
+            session.ensure_trash_time_permitted(seconds, mode)?;
             list_changes(session, &paths, args, seconds)
         })?;
     let consequence = "files that are deleted from now on can be restored for a shorter time";
@@ -106,7 +108,6 @@ fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Resul
         return Ok(());
     }
 
-    let mode = if args.only_raise { SetMode::Raise } else { SetMode::Set };
     file_settings::apply_to_paths(
         &mut operation,
         RequiredAccess::Write,

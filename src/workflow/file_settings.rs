@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::io::IsTerminal;
 
 use moosefs::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, Inode, SetOutcome, SettingCount,
+    DirectoryEntry, FileSystemSession, FilesError, Inode, MasterStatus, SetOutcome, SettingCount,
 };
 use serde_json::{Value, json};
 
@@ -17,6 +17,10 @@ use crate::plural::format_count;
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_entry};
 use crate::workflow::operation::Operation;
+
+const ADMIN_ONLY_CLASS_HINT: &str = "a storage class with admin_only (see `mfsctl class list \
+                                     --json`) can be set or replaced only if the export of / has \
+                                     the option admin";
 
 /// Paths, and whether all below them is meant.
 #[derive(Debug, clap::Args)]
@@ -193,10 +197,9 @@ pub fn apply_to_paths(
     operation.journal_start()?;
     let result = files::with_operation_session(operation, need, |files| {
         let entries = files::lookup_paths(files, paths)?;
-        let changed = paths
-            .iter()
-            .zip(&entries)
-            .map(|(path, entry)| apply(files, entry).map_err(|e| error_with_entry(path, entry, e)));
+        let changed = paths.iter().zip(&entries).map(|(path, entry)| {
+            apply(files, entry).map_err(|error| explain_failed_change(files, path, entry, error))
+        });
         changed.collect::<Result<Vec<_>>>()
     });
 
@@ -223,6 +226,32 @@ pub fn apply_to_paths(
         refused => Err(Error::new(
             ErrorKind::Incomplete,
             format!("the master refused the change for {refused} of the files and directories"),
+        )
+        .hint("`mfsctl eattr get PATH --recursive` shows whether they are immutable")
+        .hint(ADMIN_ONLY_CLASS_HINT)),
+    }
+}
+
+/// Converts the failure to change a setting of `entry`. Root is refused only for an entry that is
+/// immutable, or for a storage class that is reserved for administrators.
+fn explain_failed_change(
+    files: &mut FileSystemSession,
+    path: &[u8],
+    entry: &DirectoryEntry,
+    error: FilesError,
+) -> Error {
+    let has_settings = entry.attr.is_file() || entry.attr.is_directory();
+    if !has_settings || !matches!(error, FilesError::Status(MasterStatus::EPERM)) {
+        return error_with_entry(path, entry, error);
+    }
+
+    let refusal = format!("{}: {error}", path::display_path(path));
+    match files.is_immutable(entry.inode) {
+        Ok(true) => Error::failed(format!("{refusal}: it is immutable")).hint(format!(
+            "`mfsctl eattr delete immutable {}` removes the protection",
+            path::quote_path(path)
         )),
+        Ok(false) => Error::failed(refusal).hint(ADMIN_ONLY_CLASS_HINT),
+        Err(_) => error_with_entry(path, entry, error),
     }
 }

@@ -63,9 +63,10 @@ fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
                 refusal
             }
         }
-        FilesError::Status(_) => Error::failed(format!("{subject}: {error}")),
-        FilesError::DisabledByExport(word) => Error::failed(format!("{subject}: {error}"))
-            .hint(format!("remove {word} from the options of the export of / in the inventory"))
+        FilesError::Status(status) => Error::failed(format!("{subject}: {error}"))
+            .with_hints(hint_for_status(*status).map(str::to_owned)),
+        FilesError::ForbiddenByExport(_) => Error::failed(format!("{subject}: {error}"))
+            .hint("change or remove that option of the export of / in the inventory")
             .hint(
                 "then run `mfsctl provision --only master-config,serving`, and this command again",
             ),
@@ -73,6 +74,20 @@ fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
         FilesError::TooOld(_) => {
             Error::failed(format!("{error}: commands on files need a newer master"))
         }
+    }
+}
+
+/// Returns where to find the cause of a refusal that no option of the export explains.
+pub fn hint_for_status(status: MasterStatus) -> Option<&'static str> {
+    match status {
+        MasterStatus::EPERM => Some(
+            "`mfsctl eattr get PATH` shows whether the file or its directory is immutable, \
+             appendonly or undeletable",
+        ),
+        MasterStatus::QUOTA => Some(
+            "`mfsctl quota get` shows the limit that is reached, and `mfsctl quota set` raises it",
+        ),
+        _ => None,
     }
 }
 

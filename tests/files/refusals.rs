@@ -306,3 +306,46 @@ fn a_protected_export_is_opened_with_the_inventorys_password() {
         "{err}"
     );
 }
+
+#[test]
+fn a_refusal_names_the_option_of_the_export_that_causes_it() {
+    let options = "mingoal=2,maxgoal=3,maxtrashtime=2d,disable=mkdir";
+    let exports = format!("* / rw,alldirs,maproot=0:0,{options}\n* . rw\n");
+    let cluster = MooseFsSandbox::with_exports(&exports, "rw, alldirs, maproot=0", true);
+    cluster.run_shell("echo x >a");
+
+    for (line, option) in [
+        ("trashtime set 3d /a", "the export has maxtrashtime=2d"),
+        ("trashtime set 3d /a --dry-run", "the export has maxtrashtime=2d"),
+        ("goal set 1 /a", "mingoal"),
+        ("goal set 4 /a", "maxgoal"),
+        ("snapshot create /a", "the export has disable=mkdir"),
+    ] {
+        let (status, _, err) = cluster.run_mfsctl(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(status, 1, "{line}: {err}");
+        assert!(err.contains(option), "{line}: {err}");
+        assert!(err.contains("option of the export of / in the inventory"), "{line}: {err}");
+    }
+
+    cluster.run_ok(&["trashtime", "set", "2d", "/a"]);
+    cluster.run_ok(&["goal", "set", "3", "/a"]);
+}
+
+#[test]
+fn a_refusal_names_the_attribute_or_the_quota_that_causes_it() {
+    let cluster = MooseFsSandbox::start();
+    cluster.run_shell("mkdir a q; echo x >a/f; echo x >a/g");
+    cluster.run_ok(&["eattr", "set", "immutable", "/a/f"]);
+    cluster.run_ok(&["quota", "set", "/q", "--inodes", "1"]);
+
+    for (line, expected_status, cause) in [
+        ("trashtime set 3d /a/f", 1, "`mfsctl eattr delete immutable /a/f`"),
+        ("goal set 1 /a/f", 1, "`mfsctl eattr delete immutable /a/f`"),
+        ("trashtime set 3d /a --recursive", 4, "whether they are immutable"),
+        ("snapshot create /a --to /q/copy", 1, "`mfsctl quota get`"),
+    ] {
+        let (status, _, err) = cluster.run_mfsctl(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(status, expected_status, "{line}: {err}");
+        assert!(err.contains(cause), "{line}: {err}");
+    }
+}

@@ -1,6 +1,7 @@
 //! `mfsctl trash restore`: restores deleted files and directories to their old path or to another
 //! one. Existing files are never replaced. The entry point is [`run_trash_restore`].
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::IsTerminal;
 
@@ -495,6 +496,8 @@ fn report_restored_files(
     if failed.iter().any(|m| m.failure == Some(MasterStatus::ENAMETOOLONG)) {
         error = error.hint(format!("if the path is too long: {PATH_TOO_LONG_HINT}"));
     }
+    let statuses: BTreeSet<MasterStatus> = failed.iter().filter_map(|m| m.failure).collect();
+    error = statuses.into_iter().filter_map(files::hint_for_status).fold(error, Error::hint);
     if gone > 0 {
         let gone = format::format_number(gone as u64);
         error = error.hint(format!(

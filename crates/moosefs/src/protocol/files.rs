@@ -13,6 +13,7 @@
 //! version, so responses have the layout of that version.
 
 mod chunks;
+mod restrictions;
 mod settings;
 mod status;
 mod trash;
@@ -25,6 +26,7 @@ pub use chunks::{
     CHUNK_SIZE, ChunkCopies, ChunkCopy, CopyHistogram, CopyState, RepairCounts, WRITE_QUOTA_RESERVE,
 };
 use md5::{Digest, Md5};
+use restrictions::{DisableFlag, ExportRestrictions};
 pub use settings::{
     EATTR_NAMES, NewStorageClass, PROTECTION_EATTRS, QuotaLimits, SNAPSHOT_EATTR, SetMode,
     SetOutcome, SettingCount, StoragePolicy,
@@ -52,6 +54,8 @@ const GET_RANDOM: u8 = 1;
 const NEW_SESSION: u8 = 2;
 const NEW_META_SESSION: u8 = 5;
 const CLOSE_SESSION: u8 = 6;
+/// The position of the export's restrictions in the response to a registration.
+const RESTRICTIONS_OFFSET: usize = 35;
 
 /// The oldest master whose layouts of classes, sessions and directories this module supports.
 const OLDEST_SUPPORTED_VERSION: ReleaseVersion = ReleaseVersion::new(3, 0, 75);
@@ -76,9 +80,9 @@ pub enum FilesError {
     /// The master rejected the request with this status.
     #[error("{0}")]
     Status(MasterStatus),
-    /// The export disables the operation. Holds the operation's name in the `disable=` option.
-    #[error("not permitted: the export has disable={0}")]
-    DisabledByExport(&'static str),
+    /// An option of the export forbids the operation. Holds that option, such as `maxgoal=2`.
+    #[error("not permitted: the export has {0}")]
+    ForbiddenByExport(String),
     /// The name is not valid for a file.
     #[error("{:?} is not a valid file name", String::from_utf8_lossy(.0))]
     InvalidName(Vec<u8>),
@@ -92,12 +96,12 @@ pub enum FilesError {
 }
 
 impl FilesError {
-    /// Returns the master's status code, or `None` for other kinds of errors. A disabled operation
-    /// counts as `EPERM`.
+    /// Returns the master's status code, or `None` for other kinds of errors. An operation that the
+    /// export forbids counts as `EPERM`.
     pub fn status(&self) -> Option<MasterStatus> {
         match self {
             Self::Status(status) => Some(*status),
-            Self::DisabledByExport(_) => Some(MasterStatus::EPERM),
+            Self::ForbiddenByExport(_) => Some(MasterStatus::EPERM),
             _ => None,
         }
     }
@@ -117,22 +121,6 @@ pub enum SessionKind {
 struct SessionMessage {
     name: &'static str,
     command: u32,
-}
-
-/// An operation that an export can disable: its bit, and its name in the `disable=` option. The
-/// master itself only answers "not permitted" for a disabled operation.
-#[derive(Debug, Clone, Copy)]
-struct DisableFlag(u32, &'static str);
-
-impl DisableFlag {
-    const UNLINK: Self = Self(7, "unlink");
-    const RMDIR: Self = Self(8, "rmdir");
-    const READDIR: Self = Self(13, "readdir");
-    const APPENDCHUNKS: Self = Self(18, "appendchunks");
-    const SNAPSHOT: Self = Self(19, "snapshot");
-    const SETTRASH: Self = Self(20, "settrash");
-    const SETSCLASS: Self = Self(21, "setsclass");
-    const SETEATTR: Self = Self(22, "seteattr");
 }
 
 /// The master's response to one request: the payload, or an error status.
@@ -183,8 +171,7 @@ pub struct FileSystemSession<'a> {
     id: u32,
     meta_id: u64,
     export_options: ExportAccessOptions,
-    /// The operations that the export disables, as a bit mask in MooseFS's numbering.
-    disabled: u32,
+    restrictions: ExportRestrictions,
     next_request_id: u32,
 }
 
@@ -214,7 +201,7 @@ impl<'a> FileSystemSession<'a> {
             id: 0,
             meta_id: 0,
             export_options: ExportAccessOptions::default(),
-            disabled: 0,
+            restrictions: ExportRestrictions::default(),
             next_request_id: 0,
         };
 
@@ -257,11 +244,8 @@ impl<'a> FileSystemSession<'a> {
         if kind == SessionKind::Root {
             reader.read_u16()?; // umask
             session.export_options = session.export_options.read_user_mappings(&mut reader)?;
-            // The mask is sent since 3.0.112 and 4.21, which introduced the option.
-            session.disabled = response
-                .get(45..49)
-                .and_then(|four| four.try_into().ok())
-                .map_or(0, u32::from_be_bytes);
+            let fields = response.get(RESTRICTIONS_OFFSET..).unwrap_or_default();
+            session.restrictions = ExportRestrictions::decode(fields, version);
         }
         Ok(session)
     }
@@ -285,13 +269,9 @@ impl<'a> FileSystemSession<'a> {
         }
     }
 
-    /// Fails with [`FilesError::DisabledByExport`] if the export disables this operation.
-    fn ensure_enabled(&self, DisableFlag(bit, option_name): DisableFlag) -> Result<(), FilesError> {
-        if self.disabled >> bit & 1 == 0 {
-            Ok(())
-        } else {
-            Err(FilesError::DisabledByExport(option_name))
-        }
+    /// Fails with [`FilesError::ForbiddenByExport`] if the export disables this operation.
+    fn ensure_enabled(&self, operation: DisableFlag) -> Result<(), FilesError> {
+        self.restrictions.ensure_enabled(operation)
     }
 
     /// Queries the master's complete report on its cluster over this session's connection.
@@ -449,7 +429,8 @@ mod tests {
     fn registration_response(flags: u8, root_uid: u8) -> Vec<u8> {
         let mut answer =
             vec![0, 3, 0, 234, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, flags, 0, 0, 0, 0, 0, root_uid];
-        answer.extend([0; 20]);
+        answer.resize(RESTRICTIONS_OFFSET, 0);
+        answer.extend([1, 9, 0, 0, 0, 0, 255, 255, 255, 255]); // any goal and any trash time
         answer
     }
 
@@ -792,7 +773,6 @@ mod tests {
     #[test]
     fn operations_disabled_by_the_export_are_named() {
         let mut session = registration_response(0, 0);
-        session.resize(45, 0);
         session.extend((1_u32 << 13 | 1 << 20).to_be_bytes());
         let frames = [VERSION, (401, &session)];
         let mut files = FileSystemSession::open(

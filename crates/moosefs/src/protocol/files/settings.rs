@@ -49,6 +49,8 @@ pub const EATTR_NAMES: [&str; 8] = [
 /// The bits of `undeletable`, `appendonly` and `immutable`, which exist since 3.0.113. Only an
 /// export with `admin` may change them.
 pub const PROTECTION_EATTRS: u8 = 0xE0;
+/// The bit of `immutable`.
+const IMMUTABLE_EATTR: u8 = 0x80;
 /// The bit of `snapshot`, which marks everything that belongs to a snapshot.
 pub const SNAPSHOT_EATTR: u8 = 0x10;
 
@@ -260,6 +262,15 @@ impl FileSystemSession<'_> {
         })
     }
 
+    /// Fails if the export is known to forbid setting this goal or storage class.
+    pub fn ensure_policy_permitted(&self, policy: &StoragePolicy) -> Result<(), FilesError> {
+        self.ensure_enabled(DisableFlag::SETSCLASS)?;
+        match policy {
+            StoragePolicy::Goal(goal) => self.restrictions.check_goal(*goal),
+            StoragePolicy::Class(_) => Ok(()),
+        }
+    }
+
     /// Sets the goal or storage class of a file or directory, with `recursive` including everything
     /// below it.
     pub fn set_policy(
@@ -268,15 +279,26 @@ impl FileSystemSession<'_> {
         policy: &StoragePolicy,
         recursive: bool,
     ) -> Result<SetOutcome, FilesError> {
-        self.ensure_enabled(DisableFlag::SETSCLASS)?;
-        self.apply_setting(SET_CLASS, inode, recursive, &|recursive| match policy {
+        self.ensure_policy_permitted(policy)?;
+        let result = self.apply_setting(SET_CLASS, inode, recursive, &|recursive| match policy {
             StoragePolicy::Goal(goal) => vec![*goal, SetMode::Set.to_wire(recursive)],
             StoragePolicy::Class(name) => {
                 let mut arguments = vec![0xFF, SetMode::Set.to_wire(recursive)];
                 append_name(&mut arguments, name.as_bytes());
                 arguments
             }
-        })
+        });
+
+        let is_refused = matches!(result, Err(FilesError::Status(MasterStatus::EPERM)));
+        if is_refused && !self.is_immutable(inode)? {
+            self.restrictions.ensure_all_class_groups()?;
+        }
+        result
+    }
+
+    /// Returns whether a file or directory has the attribute `immutable`.
+    pub fn is_immutable(&mut self, inode: Inode) -> Result<bool, FilesError> {
+        Ok(self.query_eattrs_of_each(&[inode])?.remove(0) & IMMUTABLE_EATTR != 0)
     }
 
     /// Returns the trash times, in seconds, of a file or directory, with `recursive` including
@@ -290,6 +312,16 @@ impl FileSystemSession<'_> {
         self.query_setting(GET_TRASH_TIME, inode, recursive, true, |reader| reader.read_u32())
     }
 
+    /// Fails if the export forbids setting this trash time.
+    pub fn ensure_trash_time_permitted(
+        &self,
+        seconds: u32,
+        mode: SetMode,
+    ) -> Result<(), FilesError> {
+        self.ensure_enabled(DisableFlag::SETTRASH)?;
+        self.restrictions.check_trash_time(seconds, mode)
+    }
+
     /// Sets the trash time of a file or directory, with `recursive` including everything below it.
     /// The master rounds the time up to whole hours.
     pub fn set_trash_time(
@@ -299,7 +331,7 @@ impl FileSystemSession<'_> {
         mode: SetMode,
         recursive: bool,
     ) -> Result<SetOutcome, FilesError> {
-        self.ensure_enabled(DisableFlag::SETTRASH)?;
+        self.ensure_trash_time_permitted(seconds, mode)?;
         self.apply_setting(SET_TRASH_TIME, inode, recursive, &|recursive| {
             [&seconds.to_be_bytes()[..], &[mode.to_wire(recursive)]].concat()
         })

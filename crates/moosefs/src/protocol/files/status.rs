@@ -14,6 +14,7 @@ impl MasterStatus {
     pub const EACCES: Self = Self(4);
     pub const EEXIST: Self = Self(5);
     pub const EINVAL: Self = Self(6);
+    pub const QUOTA: Self = Self(34);
     pub const NOTADMIN: Self = Self(49);
     pub const CLASSEXISTS: Self = Self(50);
     pub const NOSUCHCLASS: Self = Self(52);

@@ -260,9 +260,24 @@ impl FileSystemSession<'_> {
             .map(|e| (SETATTR, self.encode_set_ownership(e.inode, &e.attr)))
             .collect();
         for response in self.send_batch(ownership_requests)? {
+            if response == Err(MasterStatus::EPERM) {
+                self.ensure_enabled(DisableFlag::CHOWN)?;
+                self.ensure_enabled(DisableFlag::CHMOD)?;
+            }
             response.map_err(FilesError::Status)?;
         }
         Ok(created)
+    }
+
+    /// Creates the directory `name` in `parent`, with the owner, group and mode of `template`.
+    pub fn create_directory(
+        &mut self,
+        parent: Inode,
+        name: &[u8],
+        template: InodeAttributes,
+    ) -> Result<DirectoryEntry, FilesError> {
+        self.ensure_enabled(DisableFlag::MKDIR)?;
+        self.create_directories(&[(parent, name, template)])?.remove(0).map_err(FilesError::Status)
     }
 
     /// Creates and removes the directory `name` in `parent`, `count` times. The master then keeps
@@ -310,7 +325,7 @@ impl FileSystemSession<'_> {
     /// longer exists is reported as empty.
     ///
     /// # Errors
-    /// [`FilesError::DisabledByExport`] if the export has `disable=readdir`.
+    /// [`FilesError::ForbiddenByExport`] if the export has `disable=readdir`.
     pub fn list_directories(
         &mut self,
         directories: &[Inode],
