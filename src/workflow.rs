@@ -38,6 +38,7 @@ pub mod screen;
 pub mod shared_chunks;
 pub mod single_action;
 pub mod switchover;
+pub mod test_restore;
 #[cfg(test)]
 pub mod testing;
 pub mod usage;

@@ -22,6 +22,7 @@ use crate::step;
 use crate::step::lifecycle::restore::{MetadataBuildSpec, build_command};
 use crate::workflow::operation::Operation;
 use crate::workflow::restore_transfer::{self, run_slow_command, transfer_source};
+use crate::workflow::test_restore::preserve_failure;
 use crate::workflow::{backup, master, nodes};
 
 /// The result and the timings of a successful restore rehearsal.
@@ -70,7 +71,8 @@ pub fn rehearse_restore(
     );
     let stops_at_version = args.before_change.is_some();
     let result =
-        copy_and_build_metadata(operation, snapshot, &choice, stops_at_version, &run_id, &node);
+        copy_and_build_metadata(operation, snapshot, &choice, stops_at_version, &run_id, &node)
+            .map_err(|reason| preserve_failure(operation, &node, &run_id, &reason));
     remove_rehearsal_files(operation, snapshot, &choice, &run_id, &node);
 
     let rehearsal =

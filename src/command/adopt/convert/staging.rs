@@ -25,6 +25,7 @@ use crate::step::lifecycle::restore::{MetadataBuildSpec, build_command, restore_
 use crate::workflow::backup::back_up_single_master;
 use crate::workflow::restore_transfer::{run_slow_command, upload_local_backup};
 use crate::workflow::single_action::capture_output;
+use crate::workflow::test_restore::preserve_failure;
 
 /// The name of the test restore's working directory on the first master.
 const RESTORE_RUN: &str = "rehearsal-conversion";
@@ -78,6 +79,9 @@ impl ConversionRun<'_, '_> {
         };
         let output =
             run_slow_command(self.operation, &first.name, build_command(RESTORE_RUN, &build))
+                .map_err(|reason| {
+                    preserve_failure(self.operation, &first.name, RESTORE_RUN, &reason)
+                })
                 .map_err(failed)?;
         let version = BuiltMetadata::parse(&output).ok_or_else(|| failed(output.clone()))?.version;
         let note = format!("test restore on {}: version {}", first.name, format_number(version));
