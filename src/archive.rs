@@ -16,6 +16,6 @@ pub use backup::{
 };
 pub use bundle::{BundleManifest, SupportBundle};
 pub use records::{
-    LastBackup, LastRehearsal, read_last_backup, read_last_rehearsal, record_last_backup,
-    record_last_rehearsal,
+    BackupLocation, LastBackup, LastRehearsal, read_backup_location, read_last_backup,
+    read_last_rehearsal, record_backup_location, record_last_backup, record_last_rehearsal,
 };

@@ -1,14 +1,18 @@
-//! Records of a cluster's last backup and last restore rehearsal, kept in the local state directory
-//! for `mfsctl status`. Start with [`record_last_backup`] and [`read_last_backup`].
+//! Records of a cluster's last backups and last restore rehearsal, kept in the local state
+//! directory. Start with [`record_last_backup`] and [`read_last_backup`].
 
 use std::path::{Path, PathBuf};
 
 use backup::files::{ArchiveError, write_json_atomically};
 use remote::local::LocalTransport;
 use remote::{CommandExit, CommandRequest, Transport, shell};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::fact::mount::BOUNDED_FUNCTION;
+
+/// The number of backup directories that are remembered for each cluster.
+const MAX_BACKUP_LOCATIONS: usize = 100;
 
 /// The last backup made from this machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +27,15 @@ pub struct LastBackup {
     pub version: u64,
     /// Reasons why the backup is degraded; empty if it is sound.
     pub degraded: Vec<String>,
+}
+
+/// The last backup that was written to one directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupLocation {
+    /// The absolute path of that backup.
+    pub newest: PathBuf,
+    /// The mount point of the file system that had the directory, if it is known.
+    pub mount_point: Option<PathBuf>,
 }
 
 /// The last rehearsal: a test restore of metadata that does not touch the cluster.
@@ -45,6 +58,11 @@ fn record_path(state_dir: &Path, kind: &str, cluster: &str) -> PathBuf {
     state_dir.join(kind).join(format!("{cluster}.json"))
 }
 
+/// Reads a cluster's record of this kind, or returns `None` if there is no readable one.
+fn read_record<T: DeserializeOwned>(state_dir: &Path, kind: &str, cluster: &str) -> Option<T> {
+    serde_json::from_slice(&backup::read_record(&record_path(state_dir, kind, cluster)).ok()?).ok()
+}
+
 /// Saves the record of a cluster's last backup in the state directory.
 pub fn record_last_backup(
     state_dir: &Path,
@@ -57,12 +75,39 @@ pub fn record_last_backup(
 /// Reads the record of a cluster's last backup, or returns `None` if there is no readable record. A
 /// backup whose directory is inaccessible now is marked as degraded.
 pub fn read_last_backup(state_dir: &Path, cluster: &str) -> Option<LastBackup> {
-    let mut last: LastBackup = serde_json::from_slice(
-        &backup::read_record(&record_path(state_dir, "backups", cluster)).ok()?,
-    )
-    .ok()?;
+    let mut last: LastBackup = read_record(state_dir, "backups", cluster)?;
     last.degraded.extend(inaccessibility_reason(&last.path).map(str::to_owned));
     Some(last)
+}
+
+/// Records the last backup in a directory, and keeps the records of the cluster's other
+/// directories.
+pub fn record_backup_location(
+    state_dir: &Path,
+    cluster: &str,
+    location: BackupLocation,
+) -> Result<(), ArchiveError> {
+    let mut locations: Vec<BackupLocation> =
+        read_record(state_dir, "backup-locations", cluster).unwrap_or_default();
+    locations.retain(|other| other.newest.parent() != location.newest.parent());
+    locations.insert(0, location);
+    locations.truncate(MAX_BACKUP_LOCATIONS);
+    write_json_atomically(&record_path(state_dir, "backup-locations", cluster), &locations)
+}
+
+/// Returns the record of the cluster's last backup in `directory`, which is an absolute path.
+pub fn read_backup_location(
+    state_dir: &Path,
+    cluster: &str,
+    directory: &Path,
+) -> Option<BackupLocation> {
+    let mut locations: Vec<BackupLocation> =
+        read_record(state_dir, "backup-locations", cluster).unwrap_or_default();
+
+    // Version 1.0.0 recorded only the last backup.
+    let last: Option<LastBackup> = read_record(state_dir, "backups", cluster);
+    locations.extend(last.map(|last| BackupLocation { newest: last.path, mount_point: None }));
+    locations.into_iter().find(|location| location.newest.parent() == Some(directory))
 }
 
 /// Returns why the backup at `path` cannot be accessed now, or `None` if no problem was detected.
@@ -95,10 +140,7 @@ pub fn record_last_rehearsal(
 /// Reads the record of a cluster's last rehearsal, or returns `None` if there is no readable
 /// record.
 pub fn read_last_rehearsal(state_dir: &Path, cluster: &str) -> Option<LastRehearsal> {
-    serde_json::from_slice(
-        &backup::read_record(&record_path(state_dir, "rehearsals", cluster)).ok()?,
-    )
-    .ok()
+    read_record(state_dir, "rehearsals", cluster)
 }
 
 #[cfg(test)]

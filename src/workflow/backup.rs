@@ -1,5 +1,6 @@
 //! Creates backups of the metadata on the operator's machine. The entry point is [`create_backup`].
 
+mod destination;
 pub mod download;
 mod source;
 
@@ -7,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use backup::DownloadSpec;
 pub use backup::{MAX_MEMORY_PER_METADATA_BYTE, estimate_master_memory};
+use destination::{BackupDestination, LocalMounts};
 use moosefs::protocol::MasterReport;
 use source::{BackupSource, SourceSelection};
 
@@ -18,14 +20,11 @@ use crate::engine::fleet::ssh_target;
 use crate::engine::history::state_dir;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
-use crate::fact::mount::{self, MountEntry, MountFacts};
-use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{Cluster, Node};
 use crate::plural::format_count;
 use crate::report;
 use crate::report::backup::BackupSummary;
 use crate::step::ClusterState;
-use crate::step::config::fstab::is_mounted_at_boot;
 use crate::workflow::job_states::ClusterJobs;
 use crate::workflow::operation::Operation;
 
@@ -57,19 +56,15 @@ pub fn create_backup(
     // Reject an invalid --from before anything is created or any node is contacted.
     let selection = SourceSelection::parse(cluster, request.from.as_deref())?;
     let store = BackupStore::open(&request.to).map_err(convert_archive_error)?;
-    let mounts = std::fs::read_to_string("/proc/mounts")
-        .ok()
-        .and_then(|table| mount::parse_mounts(&format!("{table}---\n---\n")).ok());
-    let fstab = std::fs::read(FSTAB).unwrap_or_default();
-    if let (Some(mounts), Ok(to)) = (&mounts, request.to.canonicalize())
-        && let Some(missing) =
-            find_unmounted_ancestor(&String::from_utf8_lossy(&fstab), mounts, &to)
-    {
-        let missing = missing.display();
-        report::print_message(&format!(
-            "warning: {missing} is in {FSTAB}, but not mounted: this backup goes to the parent \
-             file system"
-        ));
+    let mounts = LocalMounts::read();
+    let destination = BackupDestination::inspect(
+        &mounts,
+        state_dir().ok().as_deref(),
+        &cluster.name,
+        &request.to,
+    );
+    if let Some(warning) = destination.warning() {
+        report::print_message(&warning);
     }
 
     let mut operation = Operation::new(context, cluster)?;
@@ -85,6 +80,9 @@ pub fn create_backup(
 
     operation.journal_end_as(result, &std::collections::BTreeMap::new());
     let (path, manifest) = outcome?;
+    // A failure is not reported, because the record for `status` has just failed in the same way.
+    let _ = state_dir().map(|state| destination.record_backup(&state, &cluster.name, &path));
+
     let mut problems = manifest.degraded.clone();
     let removed = request
         .keep
@@ -94,9 +92,7 @@ pub fn create_backup(
             Vec::new()
         });
 
-    if path.canonicalize().is_ok_and(|path| {
-        mounts.is_some_and(|mounts| is_on_cluster_file_system(cluster, &mounts, &path))
-    }) {
+    if path.canonicalize().is_ok_and(|path| mounts.is_on_cluster_file_system(cluster, &path)) {
         report::print_message(
             "warning: the backup is on this MooseFS, and cannot be read when its metadata is lost: \
              choose another disk with --to",
@@ -297,29 +293,6 @@ pub fn memory_per_metadata_byte(state: &ClusterState, master: Option<&MasterRepo
     }
 }
 
-/// Returns whether the local `path` is on a mount of this cluster's own MooseFS.
-fn is_on_cluster_file_system(cluster: &Cluster, mounts: &MountFacts, path: &Path) -> bool {
-    let host = mounts.containing_mount(&path.to_string_lossy()).and_then(MountEntry::master_host);
-    host.is_some_and(|host| host == cluster.vip.name || host == cluster.vip.address.to_string())
-}
-
-/// Returns the mount point at or above `path` that fstab mounts at boot but that is not mounted
-/// now.
-///
-/// Backups would fill the disk underneath it, and would be hidden once it is mounted again.
-fn find_unmounted_ancestor<'a>(
-    fstab: &str,
-    mounts: &MountFacts,
-    path: &'a Path,
-) -> Option<&'a Path> {
-    let is_unmounted = |ancestor: &Path| {
-        ancestor.parent().is_some() && mounts.mounted_at(&ancestor.to_string_lossy()).is_none()
-    };
-    path.ancestors()
-        .take_while(|ancestor| is_unmounted(ancestor))
-        .find(|ancestor| is_mounted_at_boot(fstab, &ancestor.to_string_lossy()))
-}
-
 /// Calls `record` with the local state directory to save a record for `mfsctl status`. A failure is
 /// only printed as a warning.
 fn save_status_record(
@@ -387,57 +360,6 @@ mod tests {
         assert_eq!(
             estimate_master_memory(1 << 30, memory_per_metadata_byte(&world.state, None)),
             (3 << 30) + (512 << 20)
-        );
-    }
-
-    #[test]
-    fn unmounted_backup_disk_is_detected() {
-        let fstab = "/dev/sda1 / ext4 defaults 0 1\nnas:/b /backup/ nfs nofail 0 0\n\
-                     /dev/sdb1 /srv xfs nofail 0 0\n/dev/sdc1 /usb ext4 noauto 0 0\n";
-        let missing = |mounted: &str, path: &str| {
-            let mounts = mount::parse_mounts(&format!("{mounted}---\n---\n")).unwrap();
-            find_unmounted_ancestor(fstab, &mounts, Path::new(path))
-                .map(|missing| missing.display().to_string())
-        };
-        let root = "/dev/sda1 / ext4 rw 0 0\n";
-        let all = &format!("{root}nas:/b /backup nfs4 rw 0 0\n/dev/sdd1 /srv/own xfs rw 0 0\n");
-
-        for path in ["/backup", "/backup/mfs"] {
-            assert_eq!(
-                (missing(root, path).as_deref(), missing(all, path)),
-                (Some("/backup"), None),
-                "{path}"
-            );
-        }
-
-        for path in ["/var/backup/mfs", "/srv/own/mfs", "/usb/mfs"] {
-            assert_eq!(missing(all, path), None, "{path}");
-        }
-        assert_eq!(missing("", "/var/backup"), None, "in a chroot");
-    }
-
-    #[test]
-    fn backup_on_the_cluster_itself_is_detected() {
-        let cluster = crate::step::testing::reference_cluster();
-        let name = &cluster.vip.name;
-        let address = cluster.vip.address;
-        let table = format!(
-            "/dev/sda1 / ext4 rw 0 0\n\
-             mfs\\043{name}:9421 /mnt/mfs fuse rw 0 0\n\
-             {address}:9421 /mnt/b fuse.mfs rw 0 0\n\
-             mfs\\043other:9421 /mnt/other fuse rw 0 0\n\
-             nas:/x /mnt/mfs/nas nfs4 rw 0 0\n\
-             ---\n\
-             ---\n"
-        );
-
-        let mounts = mount::parse_mounts(&table).unwrap();
-        let inside = |path: &str| is_on_cluster_file_system(&cluster, &mounts, Path::new(path));
-        assert!(inside("/mnt/mfs/backup/prod-1") && inside("/mnt/b/prod-1"));
-        assert!(
-            !inside("/backup/prod-1")
-                && !inside("/mnt/other/prod-1")
-                && !inside("/mnt/mfs/nas/prod-1")
         );
     }
 }
