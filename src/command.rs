@@ -205,14 +205,14 @@ pub fn run_cli(
         Ok(cli) => cli,
         Err(parse_error) => return print_usage_error(&parse_error, argv),
     };
-    if cli.global.format == OutputFormat::Json {
-        report::enable_json_mode();
-    }
 
-    // `logs` prints one JSON object per line. A trailing error document would break programs that
-    // read it line by line.
+    // `logs` prints one JSON object per line. A trailing document would break programs that read
+    // it line by line.
     let json =
         cli.global.format == OutputFormat::Json && !matches!(cli.command, CliCommand::Logs(_));
+    if json {
+        report::enable_json_mode();
+    }
 
     // The watcher and this thread must not both print a result.
     let exit_code = Arc::new(OnceLock::new());
@@ -283,7 +283,9 @@ fn print_usage_error(error: &clap::Error, argv: Vec<OsString>) -> u8 {
     if error.use_stderr() || !report::pager::show_in_pager(&text) {
         let _ = error.print();
     }
-    if error.use_stderr() && cli::wants_json(argv) {
+
+    let is_logs = TypedLine::new(&Cli::command(), &argv).names_command("logs");
+    if error.use_stderr() && !is_logs && cli::wants_json(argv) {
         let _ = report::finish_output(Some(cli::convert_usage_error(error).to_json()));
     }
     u8::try_from(error.exit_code()).unwrap_or(2)

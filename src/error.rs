@@ -4,7 +4,7 @@
 //! document, or of a document of its own where the command had nothing else to say:
 //!
 //! ```json
-//! {"error": {"kind": "refused", "message": "…", "hints": ["…"], "node": "node1"}}
+//! {"format": 1, "error": {"kind": "refused", "message": "…", "hints": ["…"], "node": "node1"}}
 //! ```
 //!
 //! `kind` is one of the words of [`ErrorKind::as_str`]; `node` is null where it is about no node,

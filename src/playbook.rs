@@ -21,6 +21,9 @@ use crate::step::{self, ClusterState};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Playbook {
+    /// The version of the JSON format, which a file from `mfsctl playbook show --json` has.
+    #[serde(default, skip_serializing)]
+    pub format: Option<u32>,
     /// Name, as in `mfsctl playbook show NAME`.
     pub name: String,
     pub about: String,

@@ -39,7 +39,8 @@ const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
     (
         "disk replace",
         &[
-            "run `mfsctl disk remove NODE PATH`, swap the disk, and run `mfsctl disk add NODE PATH`",
+            "run `mfsctl disk remove NODE PATH`, swap the disk, and run `mfsctl disk add NODE \
+             PATH`",
             "`mfsctl docs failing disk` has the steps, also for a disk that is dead",
         ],
     ),
@@ -84,6 +85,11 @@ impl<'a> TypedLine<'a> {
             }
         }
         line
+    }
+
+    /// Returns whether the line runs this command, such as `node add`.
+    pub fn names_command(&self, name: &str) -> bool {
+        self.path.join(" ") == name
     }
 
     /// Returns whether the line asks for mfsctl's version and for nothing else.
@@ -180,7 +186,7 @@ impl<'a> TypedLine<'a> {
 
         let describes_node =
             !typed.starts_with('-') || ["--address", "--ip", "--role", "--roles"].contains(&typed);
-        if self.path == ["node", "add"] && describes_node {
+        if self.names_command("node add") && describes_node {
             return vec![NODE_ADD_TIP.to_owned()];
         }
         Vec::new()

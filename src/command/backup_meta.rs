@@ -86,10 +86,8 @@ pub fn run_backup_meta(context: &CommandContext, args: &BackupMetaArgs) -> Resul
         },
     )?;
     if context.is_json() {
-        report::print_data(
-            &serde_json::to_string_pretty(&backup.summary())
-                .map_err(|e| Error::failed(e.to_string()))?,
-        );
+        let document = serde_json::to_value(backup.summary());
+        report::print_json(&document.map_err(|e| Error::failed(e.to_string()))?);
     } else if !args.quiet {
         report::print_data(&render_backup_summary(&backup.summary()));
     }

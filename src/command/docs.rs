@@ -112,7 +112,7 @@ pub fn run_docs(context: &CommandContext, args: &DocsArgs) -> Result<()> {
 
     let page =
         report::manual::render_manual_page(&text, report::table::terminal_width(), context.color);
-    if !report::pager::show_in_pager(&page) {
+    if context.is_json() || !report::pager::show_in_pager(&page) {
         report::print_data(&page);
     }
     Ok(())

@@ -112,22 +112,23 @@ fn diagnose_and_print(
 ) -> Result<()> {
     let (findings, attempts) = examine::examine_cluster(cluster, fleet)?;
     let name = &cluster.name;
-    let text = if context.is_json() {
-        format!("{:#}", report::doctor::diagnosis_json(name, &findings, &attempts, fixed))
+    let masker = SecretMasker::new(cluster);
+    if context.is_json() {
+        let document = report::doctor::diagnosis_json(name, &findings, &attempts, fixed);
+        report::print_json(&masker.mask_json(document));
     } else {
         let width = table::terminal_width().unwrap_or(80);
-        let verbose = context.is_verbose();
-        report::doctor::render_diagnosis(
+        let text = report::doctor::render_diagnosis(
             name,
             &findings,
             &attempts,
-            verbose,
+            context.is_verbose(),
             context.color,
             Some(width),
-        )
-    };
+        );
+        report::print_data(&masker.mask(&text));
+    }
 
-    report::print_data(&SecretMasker::new(cluster).mask(&text));
     if is_healthy(&findings) {
         return Ok(());
     }

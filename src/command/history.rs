@@ -66,11 +66,11 @@ pub fn run_history(context: &CommandContext, args: &HistoryArgs) -> Result<()> {
             Error::input(format!("there is no run {}", quote_if_needed(id)))
                 .hint("`mfsctl history` lists all runs")
         })?;
-        report::print_data(&if context.is_json() {
-            format!("{:#}", history_entry_to_json(selected))
+        if context.is_json() {
+            report::print_json(&history_entry_to_json(selected));
         } else {
-            render_run_details(selected, context.color)
-        });
+            report::print_data(&render_run_details(selected, context.color));
+        }
         return Ok(());
     }
 

@@ -128,7 +128,8 @@ pub fn run_inventory(context: &CommandContext, args: &InventoryArgs) -> Result<(
         InventoryCommand::Check(read_args) => run_inventory_check(context, read_args),
         InventoryCommand::Show(args) => run_inventory_show(context, args),
         InventoryCommand::Schema => {
-            report::print_json(&inventory::schema::inventory_json_schema());
+            // The schema gets no field `format`, which is a keyword of JSON Schema.
+            report::stream_text(&format!("{:#}\n", inventory::schema::inventory_json_schema()));
             Ok(())
         }
         InventoryCommand::Recover(args) => recover::run_inventory_recover(context, args),
@@ -197,13 +198,15 @@ fn print_masked(
     cluster: &Cluster,
     value: &impl serde::Serialize,
 ) -> Result<()> {
-    let text = if context.is_json() {
-        format!("{:#}", json!(value))
-    } else {
-        serde_yaml::to_string(value)
-            .map_err(|e| Error::failed(format!("cannot write YAML: {e}")))?
-    };
-    report::print_data(&SecretMasker::from_secrets(cluster.repositories.secrets()).mask(&text));
+    let masker = SecretMasker::from_secrets(cluster.repositories.secrets());
+    if context.is_json() {
+        report::print_json(&masker.mask_json(json!(value)));
+        return Ok(());
+    }
+
+    let text = serde_yaml::to_string(value)
+        .map_err(|e| Error::failed(format!("cannot write YAML: {e}")))?;
+    report::print_data(&masker.mask(&text));
     Ok(())
 }
 

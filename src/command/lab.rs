@@ -537,7 +537,7 @@ fn run_lab_console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
         let mut bytes = Vec::new();
         offset += file.read_to_end(&mut bytes).map_err(io_error)? as u64;
         if !bytes.is_empty() {
-            report::print_data(&String::from_utf8_lossy(&bytes));
+            report::stream_text(&String::from_utf8_lossy(&bytes));
         }
         if !follow {
             return Ok(());
@@ -549,6 +549,7 @@ fn run_lab_console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
 /// Converts the exit code of a command on a node into a result that makes mfsctl exit with the same
 /// code, without a message.
 fn forward_exit_code(code: i32) -> Result<()> {
+    report::omit_empty_json_document();
     if code == 0 {
         Ok(())
     } else {

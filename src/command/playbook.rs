@@ -118,11 +118,14 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
                     &playbook::load_embedded_playbook("upgrade")?,
                 )?;
             }
-            report::print_data(&format!(
-                "ok: {}, {}",
-                playbook.name,
-                format_count(playbook.stages.len(), "stage")
-            ));
+
+            let name = &playbook.name;
+            let stages = playbook.stages.len();
+            if context.is_json() {
+                report::print_json(&json!({ "ok": true, "name": name, "stages": stages }));
+            } else {
+                report::print_data(&format!("ok: {name}, {}", format_count(stages, "stage")));
+            }
         }
     }
     Ok(())

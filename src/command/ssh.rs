@@ -5,6 +5,7 @@ use remote::{CommandExit, shell};
 use crate::context::CommandContext;
 use crate::engine::fleet::ssh_target;
 use crate::error::{Error, ErrorKind, Result};
+use crate::report;
 use crate::workflow::nodes;
 
 /// Log in to a node of the cluster, with the settings of the inventory
@@ -39,6 +40,8 @@ pub fn run_ssh(context: &CommandContext, args: &SshArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let node = nodes::require_node(&cluster, &args.node)?;
     let mut transport = context.connector().connect_for_terminal(&ssh_target(node))?;
+    report::omit_empty_json_document();
+
     let command = (!args.command.is_empty()).then(|| shell::shell_join(&args.command));
     match transport.attach_terminal(command.as_deref())? {
         CommandExit::Code(0) => Ok(()),

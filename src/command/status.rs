@@ -102,16 +102,29 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         return Err(unhealthy);
     }
 
-    let text = render_output(context, args, &report, node, &findings);
+    let render = || render_output(context, args, &report, node, &findings);
     match &args.output {
-        Some(path) => write_output_file(path, &text)?,
-        None => report::print_data(&text),
+        Some(path) => write_output_file(path, &render())?,
+        None if context.is_json() => report::print_json(&build_document(&report, node, &findings)),
+        None => report::print_data(&render()),
     }
 
     if args.exit_zero || health::is_healthy(&findings) {
         return Ok(());
     }
     Err(unhealthy)
+}
+
+/// Returns the status of `node`, or else of the whole cluster, as JSON.
+fn build_document(
+    report: &ClusterReport,
+    node: Option<&NodeView>,
+    findings: &[Finding],
+) -> serde_json::Value {
+    match node {
+        Some(node) => node_status_json(node, findings),
+        None => status_json(report, findings),
+    }
 }
 
 /// Renders the status of `node`, or else of the whole cluster, in the requested format.
@@ -123,13 +136,7 @@ fn render_output(
     findings: &[Finding],
 ) -> String {
     match context.global.format {
-        OutputFormat::Json => {
-            let document = match node {
-                Some(node) => node_status_json(node, findings),
-                None => status_json(report, findings),
-            };
-            format!("{document:#}")
-        }
+        OutputFormat::Json => format!("{:#}", build_document(report, node, findings)),
         OutputFormat::Prometheus => metrics::render_metrics(report, findings),
         OutputFormat::Table => {
             let width = table::terminal_width().unwrap_or(80);
@@ -145,6 +152,8 @@ fn render_output(
 
 /// Replaces the file that `--output` names.
 fn write_output_file(path: &Path, text: &str) -> Result<()> {
+    report::omit_empty_json_document();
+
     let content = format!("{}\n", text.trim_end_matches('\n'));
     // The file is world-readable, because metrics collectors run as other users.
     write_file_atomically(path, &content, 0o644).map_err(|e| {
@@ -216,7 +225,7 @@ fn run_status_check(context: &CommandContext) -> Result<()> {
         Ok(report) => check::render_plugin_output(&report, &health::evaluate_health(&report)),
         Err(error) => check::render_unknown_plugin_output(&error.message()),
     };
-    report::print_data(&line);
+    report::stream_text(&format!("{}\n", line.trim_end()));
 
     match verdict {
         check::PluginStatus::Ok => Ok(()),

@@ -84,7 +84,6 @@ pub fn run_top(context: &CommandContext, args: &TopArgs) -> Result<()> {
     }
     if context.is_json() {
         let mut document = json!(usage);
-        document["format"] = json!(1);
         document["cluster"] = json!(cluster.name);
         report::print_json(&document);
     } else {

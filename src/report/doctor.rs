@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::JSON_FORMAT_VERSION;
 use super::format::{sanitize_line, wrap_paragraph};
 use super::status::{colorize_by_severity, health_headline, severity_tone};
 use super::table::{CellTone, TableCell, plain_cell, render_table_within};
@@ -14,9 +15,6 @@ use crate::health::ports::{ExpectedPortState, PortProbe};
 use crate::health::usage::ClusterUsage;
 use crate::health::{Finding, Severity, is_healthy};
 use crate::plural::format_count;
-
-/// Version of the JSON format. It is incremented when a field changes its meaning or is removed.
-const JSON_FORMAT_VERSION: u32 = 1;
 
 /// Renders the findings by severity, each with its remedy, followed by the port tests and a
 /// summary. `verbose` adds why each finding matters and a table of all port tests.

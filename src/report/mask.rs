@@ -1,6 +1,8 @@
 //! Keeps secrets out of all output, including text from nodes that quotes them. [`SecretMasker`]
 //! masks known secrets, and [`mask_values_after_keys`] masks unknown ones.
 
+use serde_json::Value;
+
 use crate::inventory::model::Cluster;
 use crate::inventory::secret::{MASK, Secret};
 
@@ -30,6 +32,18 @@ impl SecretMasker {
         known.fold(text.to_owned(), |text, secret| {
             if text.contains(secret) { text.replace(secret, MASK) } else { text }
         })
+    }
+
+    /// Returns `document` with every known secret in its strings replaced by [`MASK`].
+    pub fn mask_json(&self, document: Value) -> Value {
+        match document {
+            Value::String(text) => self.mask(&text).into(),
+            Value::Array(items) => items.into_iter().map(|item| self.mask_json(item)).collect(),
+            Value::Object(fields) => {
+                fields.into_iter().map(|(key, value)| (key, self.mask_json(value))).collect()
+            }
+            other => other,
+        }
     }
 }
 

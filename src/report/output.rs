@@ -6,30 +6,30 @@
 use std::io::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::monitor;
 
+/// The field `format` of JSON documents. It increases when a field is removed or changes its
+/// meaning.
+pub const JSON_FORMAT_VERSION: u32 = 1;
+
 /// The process-wide state of standard output.
 struct StdoutState {
-    /// In JSON mode, the last document. It is held back because an error may still have to be
-    /// merged into it.
-    buffered: Option<String>,
     json_mode: bool,
-    /// Whether an operation has begun in JSON mode and has not printed anything yet.
-    document_required: bool,
+    /// In JSON mode, the last document. It is held back because the next two fields and an error
+    /// may still have to be added to it.
+    document: Option<Value>,
+    /// In JSON mode, the output that has no structured form.
+    text: String,
     /// The lines of a dry run that has no structured plan.
     described_steps: Vec<String>,
+    /// Whether a document must be printed even if the command has nothing to say.
+    is_document_due: bool,
     first_error: Option<io::Error>,
 }
 
-static STDOUT_STATE: Mutex<StdoutState> = Mutex::new(StdoutState {
-    buffered: None,
-    json_mode: false,
-    document_required: false,
-    described_steps: Vec::new(),
-    first_error: None,
-});
+static STDOUT_STATE: Mutex<StdoutState> = Mutex::new(StdoutState::new());
 
 /// Clears the progress bars and locks the state of standard output.
 fn lock_stdout_state() -> MutexGuard<'static, StdoutState> {
@@ -38,10 +38,21 @@ fn lock_stdout_state() -> MutexGuard<'static, StdoutState> {
 }
 
 impl StdoutState {
+    const fn new() -> Self {
+        Self {
+            json_mode: false,
+            document: None,
+            text: String::new(),
+            described_steps: Vec::new(),
+            is_document_due: false,
+            first_error: None,
+        }
+    }
+
     /// Writes and flushes `bytes`, and returns whether that succeeded. The first error is
     /// remembered.
     fn write(&mut self, bytes: &[u8]) -> bool {
-        self.document_required = false;
+        self.is_document_due = false;
         let mut stdout = io::stdout().lock();
         let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
         let succeeded = written.is_ok();
@@ -51,52 +62,69 @@ impl StdoutState {
         succeeded
     }
 
-    /// Writes the buffered document, if there is one.
-    fn write_buffered(&mut self) {
-        if let Some(text) = self.buffered.take() {
-            self.write(text.as_bytes());
+    /// Writes the held-back document, if there is one.
+    fn write_document(&mut self) {
+        if let Some(document) = self.document.take() {
+            self.write(format!("{:#}\n", with_format_version(document)).as_bytes());
         }
     }
 
-    /// Merges the command's final error into the buffered document. Without an error, supplies `{}`
-    /// if an operation has produced no document.
+    /// Adds the collected text, the steps of a dry run and the command's final error to the
+    /// document, or makes one of them.
+    ///
+    /// An array stays unchanged, because programs expect the same keys in each of its entries.
     fn complete_document(&mut self, error: Option<Value>) {
-        if !self.described_steps.is_empty() {
-            self.buffered = Some(merge_into_document(
-                self.buffered.take(),
-                "would_do",
-                std::mem::take(&mut self.described_steps).into(),
-            ));
+        let mut additions = Map::new();
+        if !self.text.is_empty() {
+            additions.insert("text".to_owned(), std::mem::take(&mut self.text).into());
         }
-        if let Some(error) = error {
-            self.buffered = Some(merge_into_document(self.buffered.take(), "error", error));
-        } else if self.document_required && self.buffered.is_none() {
-            self.buffered = Some("{}\n".to_owned());
+        if !self.described_steps.is_empty() {
+            additions
+                .insert("would_do".to_owned(), std::mem::take(&mut self.described_steps).into());
+        }
+        additions.extend(error.map(|error| ("error".to_owned(), error)));
+
+        if additions.is_empty() && !self.is_document_due {
+            return;
+        }
+        if let Value::Object(fields) = self.document.get_or_insert_with(|| json!({})) {
+            for (key, value) in additions {
+                fields.entry(key).or_insert(value);
+            }
         }
     }
 }
 
-/// Makes [`print_data`] hold back its last text until [`finish_output`], so that a command's error
-/// becomes part of the same JSON document.
-pub fn enable_json_mode() {
-    lock_stdout_state().json_mode = true;
+/// Gives an object the field `format`, as its first one, unless it has that field already.
+fn with_format_version(mut document: Value) -> Value {
+    if let Value::Object(fields) = &mut document
+        && !fields.contains_key("format")
+    {
+        fields.shift_insert(0, "format".to_owned(), JSON_FORMAT_VERSION.into());
+    }
+    document
 }
 
-/// Marks the start of an operation. In JSON mode it guarantees that a document is printed, even if
-/// there is nothing to do.
-pub fn require_json_document() {
+/// Makes the output of the command one JSON document, which [`finish_output`] completes and prints.
+pub fn enable_json_mode() {
     let mut state = lock_stdout_state();
-    state.document_required = state.json_mode;
+    state.json_mode = true;
+    state.is_document_due = true;
+}
+
+/// Prevents an empty document in JSON mode, for a command whose output goes to a file or comes from
+/// another program.
+pub fn omit_empty_json_document() {
+    lock_stdout_state().is_document_due = false;
 }
 
 /// Prints a line or a block of text on standard output, with a final newline. In JSON mode it is
-/// held back until the next output or the end of the command.
+/// added to the field `text` of the document.
 pub fn print_data(text: &str) {
     let mut state = lock_stdout_state();
-    state.write_buffered();
     let text = if text.ends_with('\n') { text.to_owned() } else { format!("{text}\n") };
     if state.json_mode {
-        state.buffered = Some(text);
+        state.text += &text;
     } else {
         state.write(text.as_bytes());
     }
@@ -126,9 +154,12 @@ pub fn print_planned_steps(text: &str) {
     print_human_text(text);
 }
 
-/// Prints an indented JSON document on standard output.
+/// Prints an indented JSON document on standard output. It is held back until the next output or
+/// the end of the command.
 pub fn print_json(document: &Value) {
-    print_data(&format!("{document:#}"));
+    let mut state = lock_stdout_state();
+    state.write_document();
+    state.document = Some(document.clone());
 }
 
 /// Writes part of a longer output to standard output immediately. Returns `false` if the write
@@ -141,7 +172,7 @@ pub fn stream_text(text: &str) -> bool {
 /// the reader has closed the pipe.
 pub fn stream_bytes(bytes: &[u8]) -> bool {
     let mut state = lock_stdout_state();
-    state.write_buffered();
+    state.write_document();
     state.write(bytes)
 }
 
@@ -153,27 +184,10 @@ pub fn stream_bytes(bytes: &[u8]) -> bool {
 pub fn finish_output(error: Option<Value>) -> io::Result<()> {
     let mut state = lock_stdout_state();
     state.complete_document(error);
-    state.write_buffered();
+    state.write_document();
     match state.first_error.take() {
         Some(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
-    }
-}
-
-/// Returns the JSON `document` with `value` under `key`, unless it has that key already.
-///
-/// An array is returned unchanged, because programs expect the same keys in each of its entries.
-/// Any other text is followed by the value as a separate document.
-fn merge_into_document(document: Option<String>, key: &str, value: Value) -> String {
-    let own_document = |value: Value| format!("{:#}\n", serde_json::json!({ key: value }));
-    let Some(text) = document else { return own_document(value) };
-    match serde_json::from_str(&text) {
-        Ok(Value::Object(mut keys)) => {
-            keys.entry(key).or_insert(value);
-            format!("{:#}\n", Value::Object(keys))
-        }
-        Ok(Value::Array(_)) => text,
-        _ => text + &own_document(value),
     }
 }
 
@@ -193,47 +207,38 @@ pub fn print_raw_stderr(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
-    #[test]
-    fn error_is_merged_into_the_json_document() {
-        let with = |document: Option<&str>| {
-            serde_json::from_str::<Value>(&merge_into_document(
-                document.map(str::to_owned),
-                "error",
-                json!({"kind": "refused"}),
-            ))
-        };
-        assert_eq!(with(None).unwrap(), json!({"error": {"kind": "refused"}}));
-        assert_eq!(
-            with(Some("{\"run\": 1}\n")).unwrap(),
-            json!({"run": 1, "error": {"kind": "refused"}})
-        );
-        assert_eq!(with(Some("{\"error\": \"own\"}\n")).unwrap(), json!({"error": "own"}));
-        assert_eq!(with(Some("[1]\n")).unwrap(), json!([1]));
-        assert!(
-            merge_into_document(Some("text\n".to_owned()), "error", json!(1))
-                .starts_with("text\n{")
-        );
+    fn complete(mut state: StdoutState, error: Option<Value>) -> Option<Value> {
+        state.complete_document(error);
+        state.document.map(with_format_version)
     }
 
     #[test]
-    fn operation_without_output_prints_an_empty_document() {
-        let last = |held: Option<&str>, owes| {
-            let mut state = StdoutState {
-                buffered: held.map(str::to_owned),
-                json_mode: true,
-                document_required: owes,
-                described_steps: Vec::new(),
-                first_error: None,
-            };
-            state.complete_document(None);
-            state.buffered
-        };
-        assert_eq!(last(None, true).as_deref(), Some("{}\n"));
-        assert_eq!(last(Some("[]\n"), true).as_deref(), Some("[]\n"));
-        assert_eq!(last(None, false), None);
+    fn error_is_merged_into_the_json_document() {
+        let error = json!({"kind": "refused"});
+        for (document, expected) in [
+            (None, json!({"format": 1, "error": error})),
+            (Some(json!({"run": 1})), json!({"format": 1, "run": 1, "error": error})),
+            (Some(json!({"error": "own"})), json!({"format": 1, "error": "own"})),
+            (Some(json!([1])), json!([1])),
+        ] {
+            let state = StdoutState { document, ..StdoutState::new() };
+            assert_eq!(complete(state, Some(error.clone())), Some(expected));
+        }
+    }
+
+    #[test]
+    fn command_without_output_prints_an_empty_document() {
+        let due = |document| StdoutState { document, is_document_due: true, ..StdoutState::new() };
+        assert_eq!(complete(due(None), None), Some(json!({"format": 1})));
+        assert_eq!(complete(due(Some(json!([]))), None), Some(json!([])));
+        assert_eq!(complete(StdoutState::new(), None), None);
+    }
+
+    #[test]
+    fn text_becomes_a_field_of_the_document() {
+        let state = StdoutState { text: "ok\n".to_owned(), ..StdoutState::new() };
+        assert_eq!(complete(state, None), Some(json!({"format": 1, "text": "ok\n"})));
     }
 }

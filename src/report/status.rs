@@ -11,6 +11,7 @@ mod summary;
 
 use serde_json::{Value, json};
 
+use super::JSON_FORMAT_VERSION;
 use super::format::{format_duration, sanitize_line, wrap_paragraph};
 use super::table::{CellTone, TableCell, render_table_within};
 use crate::health::catalogue::ha_agent::STOPPED_ON_PURPOSE;
@@ -18,9 +19,6 @@ use crate::health::warm_standby::WarmStandbyView;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
 use crate::inventory::model::NodeRole;
 use crate::plural::format_count;
-
-/// Version of the JSON format. It is incremented when a field changes its meaning or is removed.
-const JSON_FORMAT_VERSION: u32 = 1;
 
 /// Builds the JSON document of `mfsctl status`, which is described in docs/reference.md.
 pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {

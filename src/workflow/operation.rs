@@ -71,8 +71,6 @@ impl<'a> Operation<'a> {
         cluster: &'a Cluster,
         old_secrets: Vec<Secret>,
     ) -> Result<Self> {
-        report::require_json_document();
-
         let secrets = [cluster.secrets(), old_secrets].concat();
         report::debug_log::register_secrets(&secrets);
         let masker = SecretMasker::from_secrets(secrets);

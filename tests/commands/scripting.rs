@@ -157,8 +157,8 @@ fn a_json_plan_says_what_the_table_says() {
             action.captures_iter(&table).map(|found| found[1].replace('"', "\\\"")).collect();
         let missing: Vec<&String> =
             titles.iter().filter(|title| !document.contains(*title)).collect();
-        let is_wrongly_empty =
-            document == "null" || (document == "{}" && !table.contains("nothing to do"));
+        let is_wrongly_empty = document == "null"
+            || (document == r#"{"format":1}"# && !table.contains("nothing to do"));
         if table.lines().next() != json.lines().next() || is_wrongly_empty || !missing.is_empty() {
             failures += &format!("{line}: lacks {missing:?}\n{json:.400}\n");
         }

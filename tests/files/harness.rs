@@ -179,10 +179,10 @@ impl MooseFsSandbox {
             .chain(args.iter().map(|a| a.as_ref().to_owned()))
             .collect();
         let (status, out, err) = self.run_mfsctl(&all);
-        (
-            status,
-            serde_json::from_str(&out).unwrap_or_else(|e| panic!("{args:?}: {e}\n{out}\n{err}")),
-        )
+        let document: Value =
+            serde_json::from_str(&out).unwrap_or_else(|e| panic!("{args:?}: {e}\n{out}\n{err}"));
+        assert_eq!(document["format"], 1, "{args:?}: {out}");
+        (status, document)
     }
 
     /// Runs a script as [`Self::try_run_shell`] does, asserts that it succeeds, and returns its

@@ -78,10 +78,8 @@ pub fn run_backup_verify(
     let verification =
         VerifiedBackup { backup: backup.to_owned(), manifest: &manifest, restored: &proof };
     if context.is_json() {
-        report::print_data(
-            &serde_json::to_string_pretty(&verification)
-                .map_err(|e| Error::failed(e.to_string()))?,
-        );
+        let document = serde_json::to_value(&verification);
+        report::print_json(&document.map_err(|e| Error::failed(e.to_string()))?);
     } else if !args.quiet {
         report::print_data(&render_verified_backup(&verification));
     }

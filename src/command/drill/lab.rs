@@ -93,8 +93,10 @@ fn run_child_mfsctl(
     for identity in &context.global.age_identity {
         command.arg("--age-identity").arg(identity);
     }
-    if is_under_test && context.is_json() {
+    let prints_document = is_under_test && context.is_json();
+    if prints_document {
         command.args(["--format", "json"]);
+        report::omit_empty_json_document();
     }
     if !is_under_test {
         command.stdout(Stdio::from(std::io::stderr()));
@@ -106,8 +108,14 @@ fn run_child_mfsctl(
         return Ok(());
     }
 
-    Err(Error::new(
+    let error = Error::new(
         ErrorKind::from_exit_code(status.code()),
         format!("on the twin `{command_line}` ended with {status}"),
-    ))
+    );
+    if prints_document && status.code().is_some() {
+        // The child's document has its error, and must remain the only document.
+        report::print_message(&format!("error: {error}"));
+        return Err(Error::new(ErrorKind::ExitStatus(error.exit_code()), ""));
+    }
+    Err(error)
 }
