@@ -76,6 +76,9 @@ pub struct GlobalOptions {
     #[arg(long, global = true, default_value_t = 32, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
     #[arg(help_heading = COMMON_HEADING, hide_short_help = true)]
     pub jobs: u16,
+    /// With --dry-run: exit with 8 if there is something to change, and with 0 if there is not
+    #[arg(long, global = true, help_heading = COMMON_HEADING, hide_short_help = true)]
+    pub detailed_exitcode: bool,
 }
 
 impl GlobalOptions {

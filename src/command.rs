@@ -62,7 +62,8 @@ use crate::cli::usage::TypedLine;
 use crate::cli::{self, ColorMode, GlobalOptions, OutputFormat};
 use crate::context::{CommandContext, can_color};
 use crate::engine::interrupt::InterruptWatcher;
-use crate::error::{Error, ErrorKind, Result};
+use crate::engine::reachability::ReachabilityTracker;
+use crate::error::{CHANGES_PENDING, Error, ErrorKind, Result};
 use crate::report::{self, debug_log};
 
 /// Provisions and runs MooseFS high-availability clusters over SSH.
@@ -159,6 +160,13 @@ pub fn parse_command_line(
         );
     }
 
+    if cli.global.detailed_exitcode && !is_dry_run(&matches) {
+        return Err(command.error(
+            clap::error::ErrorKind::MissingRequiredArgument,
+            "--detailed-exitcode works only with --dry-run",
+        ));
+    }
+
     if cli.global.json {
         if cli.global.format != OutputFormat::Json
             && matches.value_source("format") == Some(ValueSource::CommandLine)
@@ -171,6 +179,14 @@ pub fn parse_command_line(
         cli.global.format = OutputFormat::Json;
     }
     Ok(Cli { global: cli.global.without_empty_values(), ..cli })
+}
+
+/// Returns whether the innermost subcommand has `--dry-run`, and it is set.
+fn is_dry_run(matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some((_, subcommand)) => is_dry_run(subcommand),
+        None => matches!(matches.try_get_one("dry_run"), Ok(Some(true))),
+    }
 }
 
 /// Parses `argv` with clap, rejects what clap would misread, and adds tips to its errors.
@@ -291,8 +307,8 @@ fn print_usage_error(error: &clap::Error, argv: Vec<OsString>) -> u8 {
     u8::try_from(error.exit_code()).unwrap_or(2)
 }
 
-/// Dispatches a parsed subcommand to its `run_<command>` function. Rejects `--format prometheus`
-/// for every command except `status`.
+/// Runs a parsed subcommand, and applies the rules for exit codes that all commands share. Rejects
+/// `--format prometheus` for every command except `status`.
 pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> {
     if context.global.format == OutputFormat::Prometheus
         && !matches!(command, CliCommand::Status(_))
@@ -301,6 +317,38 @@ pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> 
             .hint("use table or json here"));
     }
 
+    let tracker = Arc::new(ReachabilityTracker::new(Arc::clone(&context.connector)));
+    let mut context = context.clone();
+    context.connector = tracker.clone();
+    let keeps_incomplete = reports_unreachable_nodes_as_incomplete(&command);
+
+    match dispatch_command(&context, command) {
+        Ok(()) if context.global.detailed_exitcode && !context.has_nothing_to_do() => {
+            Err(Error::new(ErrorKind::ExitStatus(CHANGES_PENDING), ""))
+        }
+        // A command that has reached no node is not partly done.
+        Err(error)
+            if error.kind == ErrorKind::Incomplete
+                && tracker.have_all_attempts_failed()
+                && !keeps_incomplete =>
+        {
+            Err(error.with_kind(ErrorKind::Refused).nothing_changed())
+        }
+        result => result,
+    }
+}
+
+/// Returns whether exit code 4 of a command means that some or all nodes could not be queried.
+fn reports_unreachable_nodes_as_incomplete(command: &CliCommand) -> bool {
+    match command {
+        CliCommand::Logs(_) | CliCommand::Notify(_) => true,
+        CliCommand::Jobs(args) => args.is_list(),
+        _ => false,
+    }
+}
+
+/// Calls the `run_<command>` function of a subcommand.
+fn dispatch_command(context: &CommandContext, command: CliCommand) -> Result<()> {
     match command {
         CliCommand::Provision(args) => provision::run_provision(context, &args),
         CliCommand::Adopt(args) => adopt::run_adopt(context, &args),

@@ -4,6 +4,7 @@
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use lab;
 use remote::Connector;
@@ -58,6 +59,7 @@ pub struct CommandContext {
     pub interactive: bool,
     /// Opens connections to nodes.
     pub connector: Arc<dyn Connector>,
+    has_nothing_to_do: Arc<AtomicBool>,
 }
 
 /// Returns whether the terminal understands escape sequences. A terminal with `TERM=dumb`, as in
@@ -85,7 +87,19 @@ impl CommandContext {
             color,
             interactive: std::io::stderr().is_terminal() && supports_escape_sequences(),
             connector,
+            has_nothing_to_do: Arc::default(),
         }
+    }
+
+    /// Records that the command has found nothing to change. A dry run that does not call this
+    /// counts as having found changes, so that `--detailed-exitcode` never overlooks any.
+    pub fn record_nothing_to_do(&self) {
+        self.has_nothing_to_do.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the command has called [`Self::record_nothing_to_do`].
+    pub fn has_nothing_to_do(&self) -> bool {
+        self.has_nothing_to_do.load(Ordering::Relaxed)
     }
 
     /// Returns whether results are printed as JSON.

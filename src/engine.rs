@@ -17,6 +17,7 @@ pub mod interrupt;
 pub mod lock;
 mod logged_transport;
 pub mod program;
+pub mod reachability;
 pub mod run;
 pub mod script;
 pub mod slot;

@@ -19,6 +19,9 @@ use remote::RemoteError;
 use remote::threads::ThreadStartError;
 use serde_json::{Value, json};
 
+/// The exit status of a dry run with `--detailed-exitcode` that has found something to change.
+pub const CHANGES_PENDING: u8 = 8;
+
 /// The category of an error, which determines the exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -37,7 +40,7 @@ pub enum ErrorKind {
     /// The outcome could not be observed, and the operation may still be in progress (7).
     Unknown,
     /// The output is already complete and only this exit status remains: the result of a monitoring
-    /// check (0–3), or the status of a command on a node.
+    /// check (0–3), the status of a command on a node, or [`CHANGES_PENDING`].
     ExitStatus(u8),
     /// Stopped by the operator (130).
     Interrupted,

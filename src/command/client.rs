@@ -122,7 +122,7 @@ fn run_client_list(context: &CommandContext) -> Result<()> {
 
     let unhealthy = rows.iter().filter(|r| r.expected && r.state.is_unhealthy()).count();
     match unhealthy {
-        0 => Ok(()),
+        0 => observe::all_nodes_unreachable_error(&report).map_or(Ok(()), Err),
         n => Err(Error::failed(format!(
             "{n} of {} not healthy",
             format_count(rows.iter().filter(|r| r.expected).count(), "mount is")

@@ -50,6 +50,12 @@ enum JobsCommand {
     Resume(pause::JobsResumeArgs),
 }
 
+impl JobsArgs {
+    pub fn is_list(&self) -> bool {
+        matches!(self.command, JobsCommand::List)
+    }
+}
+
 /// Dispatches the subcommands of `mfsctl jobs`. None takes the operator lock: jobs give way to it,
 /// and a pause must never wait for it.
 pub fn run_jobs(context: &CommandContext, args: &JobsArgs) -> Result<()> {

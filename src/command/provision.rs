@@ -60,10 +60,11 @@ use crate::workflow::witnesses::wait_until_no_witness_abstains;
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
 /// refused and nothing changed, 4 some hosts are not done, 5 another operator is at
-/// work, 130 interrupted.
+/// work, 8 --dry-run --detailed-exitcode found changes, 130 interrupted.
 ///
 /// Examples:
 ///   mfsctl provision --dry-run --diff
+///   mfsctl provision --dry-run --detailed-exitcode
 ///   mfsctl provision --yes
 ///   mfsctl provision --limit node4,node5 --only chunkservers
 ///   mfsctl provision --overwrite node1:/dev/sdb
@@ -126,6 +127,9 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     let failover_test = plan(&mut operation, args, &mut job, state)?;
     let evaluation = evaluate(&mut operation, args, &job, accepted)?;
     if args.dry_run {
+        if job.plan.is_empty() && failover_test.is_none() {
+            context.record_nothing_to_do();
+        }
         return report_dry_run(&mut operation, args, &job, evaluation);
     }
     let applied = act(&mut operation, args, job, evaluation, failover_test)?;

@@ -136,10 +136,14 @@ pub fn run_reboot(context: &CommandContext, args: &RebootArgs) -> Result<()> {
     }
 
     ensure_no_blockers(&plan, &accepted)?;
+    let is_idle = plan.affected_node_count() == 0 && !progress.has_begun();
+    if is_idle {
+        context.record_nothing_to_do();
+    }
     if args.change.dry_run {
         return Ok(());
     }
-    if plan.affected_node_count() == 0 && !progress.has_begun() {
+    if is_idle {
         return print_result(
             context,
             RunResult::NothingToDo,

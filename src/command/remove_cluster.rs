@@ -126,6 +126,9 @@ pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) ->
 
     change::ensure_no_refused_or_unknown_hosts(&operation, &[plan])?;
     if args.dry_run {
+        if plan.is_empty() {
+            context.record_nothing_to_do();
+        }
         return Ok(());
     }
     if !plan.is_empty() {

@@ -150,7 +150,7 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     }
 
     if args.change.dry_run {
-        return change::report_dry_run(&operation, &job.plan, false);
+        return change::report_partial_dry_run(&operation, &job.plan, false);
     }
     let question = format!(
         "{} on {}",

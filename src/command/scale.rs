@@ -13,6 +13,7 @@ use serde_json::json;
 
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
+use crate::fact::journal::RunResult;
 use crate::error::{Error, Result, quote_if_needed};
 use crate::health::preflight::CheckName;
 use crate::health::preflight::removal::ACCEPTABLE_CHECKS;
@@ -298,6 +299,10 @@ fn print_scale_result(
     summary: &str,
     inventory_hint: Option<&str>,
 ) -> Result<()> {
+    if result == RunResult::NothingToDo.as_str() {
+        operation.context.record_nothing_to_do();
+    }
+
     let seconds = request.started_at.elapsed().as_secs();
     if operation.context.is_json() {
         let ScaleRequest { node, disk, .. } = request;

@@ -6,8 +6,6 @@ mod watch;
 
 use std::path::{Path, PathBuf};
 
-use indexmap::{IndexMap, IndexSet};
-
 use crate::cli::OutputFormat;
 use crate::cli::value_args::seconds_parser;
 use crate::context::CommandContext;
@@ -91,7 +89,7 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     let node = node.and_then(|node| report.node(&node.name));
     let findings = health::evaluate_health(&report);
 
-    let unreachable_error = all_nodes_unreachable_error(&report);
+    let unreachable_error = observe::all_nodes_unreachable_error(&report);
     let is_unreachable = unreachable_error.is_some();
     let unhealthy =
         unreachable_error.unwrap_or_else(|| unhealthy_cluster_error(&report, &findings));
@@ -186,28 +184,6 @@ fn unhealthy_cluster_error(report: &ClusterReport, findings: &[Finding]) -> Erro
         Some(finding) => error.hint(format!("first, {}: {}", finding.subject, finding.fix)),
         None => error,
     }
-}
-
-/// Returns an error that groups the nodes by the reason why they are unreachable, or `None` if any
-/// node is reachable.
-fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
-    if report.nodes.iter().any(|node| node.reachable) {
-        return None;
-    }
-
-    let mut reasons: IndexMap<&str, Vec<&str>> = IndexMap::new();
-    for node in &report.nodes {
-        let reason = node.unreachable_reason.as_deref().unwrap_or("no reason known");
-        reasons.entry(reason).or_default().push(&node.name);
-    }
-
-    let lines: Vec<String> =
-        reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
-    let error =
-        Error::failed(format!("{}: no node can be asked\n{}", report.cluster, lines.join("\n")));
-    let fixes: IndexSet<&str> =
-        report.nodes.iter().filter_map(|node| node.unreachable_fix.as_deref()).collect();
-    Some(fixes.into_iter().fold(error, Error::hint))
 }
 
 /// Runs `mfsctl status --check` as a monitoring plugin: always prints exactly one line to standard

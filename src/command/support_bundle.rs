@@ -4,11 +4,11 @@
 mod collect;
 mod write;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::archive::parent_directory;
+use crate::archive::{BundleManifest, parent_directory};
 use crate::cli::time_args;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
@@ -25,6 +25,9 @@ use crate::report::{self, format};
 ///
 /// Nodes that cannot be reached are listed in MANIFEST.json. Only the owner can
 /// read the file.
+///
+/// Exit status: 0 written, 1 not written or no node reached, 2 wrong inventory or
+/// flags.
 ///
 /// Examples:
 ///   mfsctl support-bundle
@@ -92,6 +95,17 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
             )
         })?;
 
+    print_summary(context, &path, &contents);
+
+    if collected.nodes.is_empty() {
+        return Err(Error::failed("no node could be reached: the bundle has only local data")
+            .hint("`mfsctl status` shows how to reach the nodes"));
+    }
+    Ok(())
+}
+
+/// Prints the bundle's path and size, and the items that it lacks.
+fn print_summary(context: &CommandContext, path: &Path, contents: &BundleManifest) {
     let size = path.metadata().map_or(0, |m| m.len());
     if context.is_json() {
         report::print_json(&json!({
@@ -100,7 +114,7 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
             "files": contents.files.len(),
             "missing": contents.missing,
         }));
-        return Ok(());
+        return;
     }
 
     let mut text = format!(
@@ -122,5 +136,4 @@ pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) ->
         "  secrets are masked, names and addresses are not: check it before you send it\n",
     );
     report::print_data(&text);
-    Ok(())
 }

@@ -74,7 +74,8 @@ fn run_tenant_list(context: &CommandContext) -> Result<()> {
             table::terminal_width(),
         ));
     }
-    ensure_tenants_healthy(&statuses, &report.master)
+    ensure_tenants_healthy(&statuses, &report.master)?;
+    observe::all_nodes_unreachable_error(&report).map_or(Ok(()), Err)
 }
 
 /// Returns an error if a tenant differs from the inventory, or else if a tenant's state is unknown.

@@ -202,10 +202,14 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
     }
 
     let role_upgrades = check_and_confirm_upgrade(context, args, &cluster, &playbook, &parts)?;
+    let is_done = role_upgrades.iter().all(RoleUpgrade::is_done);
     if args.dry_run {
+        if is_done && cluster.moosefs.version == inventory_line {
+            context.record_nothing_to_do();
+        }
         return Ok(());
     }
-    if role_upgrades.iter().all(RoleUpgrade::is_done) {
+    if is_done {
         inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
         return print_upgrade_result(context, &role_upgrades, "nothing to do");
     }

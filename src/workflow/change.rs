@@ -45,9 +45,18 @@ pub fn print_preview(
     report::print_data(&operation.render_plan(plan, diff));
 }
 
-/// Prints a plan without running it. Returns an error if a host would refuse it or could not be
-/// reached.
+/// Prints the plan of a command that has no other work, without running it. Returns an error if a
+/// host would refuse it or could not be reached.
 pub fn report_dry_run(operation: &Operation, plan: &ClusterPlan, diff: bool) -> Result<()> {
+    if plan.is_empty() {
+        operation.context.record_nothing_to_do();
+    }
+    report_partial_dry_run(operation, plan, diff)
+}
+
+/// Prints a plan like [`report_dry_run`], for a command that changes something even if the plan is
+/// empty.
+pub fn report_partial_dry_run(operation: &Operation, plan: &ClusterPlan, diff: bool) -> Result<()> {
     print_preview(operation, &[], plan, diff, |plan| plan);
     ensure_plan_would_run(operation, plan)
 }

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use indexmap::{IndexMap, IndexSet};
 use moosefs::protocol::MasterReport;
 use remote::{Connector, RemoteError, Transport, threads};
 
@@ -50,6 +51,28 @@ pub fn collect_status_report(context: &CommandContext, cluster: &Cluster) -> Clu
     with_slow_node_notice(&survey_for_health, SLOW_NODE_NOTICE_DELAY, print_message, |observe| {
         collect_cluster_report(cluster, connector, jobs, observe)
     })
+}
+
+/// Returns an error that groups the nodes by the reason why they are unreachable, or `None` if any
+/// node is reachable.
+pub fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
+    if report.nodes.iter().any(|node| node.reachable) {
+        return None;
+    }
+
+    let mut reasons: IndexMap<&str, Vec<&str>> = IndexMap::new();
+    for node in &report.nodes {
+        let reason = node.unreachable_reason.as_deref().unwrap_or("no reason known");
+        reasons.entry(reason).or_default().push(&node.name);
+    }
+
+    let lines: Vec<String> =
+        reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
+    let error =
+        Error::failed(format!("{}: no node can be asked\n{}", report.cluster, lines.join("\n")));
+    let fixes: IndexSet<&str> =
+        report.nodes.iter().filter_map(|node| node.unreachable_fix.as_deref()).collect();
+    Some(fixes.into_iter().fold(error, Error::hint))
 }
 
 /// Runs `work` with a wrapper of `observe` that tracks the nodes being probed. If some are still

@@ -462,7 +462,9 @@ fn finish_when_already_active(
     let mut results = direction.run_verification_checks(&checks, snapshot, snapshot);
     let unfinished = is_switchover_unfinished(snapshot, direction);
 
-    if unfinished && !request.change.dry_run {
+    if !unfinished {
+        operation.context.record_nothing_to_do();
+    } else if !request.change.dry_run {
         if results.iter().any(|check| !check.passed) {
             results = wait_for_checks(operation, direction, snapshot, &checks, RECONNECT_TIMEOUT);
         }

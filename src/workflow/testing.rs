@@ -17,7 +17,8 @@ pub fn fake_context(nodes: &FakeConnector) -> CommandContext {
 
 /// Returns a non-interactive operation on the reference cluster with these fake nodes.
 pub fn fake_operation(nodes: &FakeConnector) -> Operation<'static> {
-    let context = CommandContext { interactive: false, ..fake_context(nodes) };
+    let mut context = fake_context(nodes);
+    context.interactive = false;
     Operation::new(Box::leak(Box::new(context)), Box::leak(Box::new(reference_cluster()))).unwrap()
 }
 

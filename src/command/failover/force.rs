@@ -61,6 +61,7 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     // A start that waits for the tail has the role and the address for the time of each attempt.
     let is_blocked = is_waiting || facts.is_some_and(|facts| facts.ha_agent.awaits_tail());
     if step::is_primary(&cluster, &snapshot.state, &node.name) && has_vip && !is_blocked {
+        context.record_nothing_to_do();
         return report_already_primary(direction, &snapshot);
     }
 

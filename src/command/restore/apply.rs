@@ -180,6 +180,7 @@ fn restore_metadata(
         return finish_earlier_rebuild(operation, args);
     }
     if keeps_live_metadata && let Some(version) = live_version {
+operation.context.record_nothing_to_do();
         report::print_message(&format!("nothing to do: mfsmaster serves at version {version}"));
         report::print_message(
             "to go back to another state of the metadata, choose it with --from; --list shows all",
@@ -257,7 +258,7 @@ fn finish_earlier_restore(
         report::print_message(&unused);
     }
     if args.dry_run {
-        return change::report_dry_run(operation, &plan, false);
+        return change::report_partial_dry_run(operation, &plan, false);
     }
 
     if !operation.changed {

@@ -52,6 +52,8 @@ pub fn rehearse_restore(
         report::restore::describe_restore_choice(&assessment, &choice)
     );
     if args.dry_run {
+        // A rehearsal changes nothing in the cluster.
+operation.context.record_nothing_to_do();
         if operation.context.is_json() {
             report::print_json(&json!({
                 "on": node,

@@ -71,7 +71,7 @@ pub fn rebuild_node(context: &CommandContext, args: &NodeRebuildArgs) -> Result<
         format!("{} receives a full copy from {peer}, which keeps serving; {loss}", node.name);
     if dry_run {
         report::print_message(&summary);
-        return change::report_dry_run(&operation, &plan, false);
+        return change::report_partial_dry_run(&operation, &plan, false);
     }
 
     report::print_message(operation.render_plan(&plan, false).trim_end());

@@ -187,6 +187,7 @@ fn finish_earlier_run(
 ) -> Result<()> {
     let plan = resolution.plan_stages(operation.cluster, &state, POST_CONNECT_STAGES)?;
     if plan.is_empty() {
+        operation.context.record_nothing_to_do();
         report::print_message(
             "nothing to do: there is no split brain, both sides are connected and in sync",
         );

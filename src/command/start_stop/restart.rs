@@ -86,6 +86,9 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
 
     ensure_each_can_stop(&mut operation, args, &selection, &services, &service_checks)?;
     if args.change.dry_run {
+        if services.is_empty() {
+            context.record_nothing_to_do();
+        }
         return Ok(());
     }
 

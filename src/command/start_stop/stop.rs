@@ -124,6 +124,9 @@ pub fn stop_services(
 
     ensure_safe_to_stop(context, command, args.accept.as_deref(), &selection, &blockers)?;
     if args.change.dry_run {
+        if command == ServiceCommand::Stop && job.plan.is_empty() {
+            context.record_nothing_to_do();
+        }
         return Ok(());
     }
 

@@ -199,12 +199,15 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     }
     warn_if_quota_is_exhausted(&mut operation, tenant);
 
+    let has_changes = draft.is_some() || !plan.is_empty();
+    if !has_changes {
+        context.record_nothing_to_do();
+    }
     if args.change.dry_run {
-        return change::report_dry_run(&operation, plan, true);
+        return change::report_partial_dry_run(&operation, plan, true);
     }
     change::ensure_no_refusal(&operation, plan)?;
 
-    let has_changes = draft.is_some() || !plan.is_empty();
     if has_changes {
         let prompt = change::format_plan_size(plan);
         change::confirm_plan(&mut operation, plan, false, args.change.yes, &prompt)?;

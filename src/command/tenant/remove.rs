@@ -88,7 +88,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     let plan = plan::build_plan(&playbook, &cluster, &state, &scope, &options)?;
 
     if args.dry_run {
-        return change::report_dry_run(&operation, &plan, false);
+        return change::report_partial_dry_run(&operation, &plan, false);
     }
     change::ensure_no_refusal(&operation, &plan)?;
     report::print_message(&operation.render_plan(&plan, false));

@@ -21,7 +21,7 @@ use crate::step::storage::drbd;
 use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 use crate::workflow::change::{
     ensure_no_refused_or_unknown_hosts, ensure_preflight_passed, print_preflight_results,
-    report_dry_run,
+    report_partial_dry_run,
 };
 use crate::workflow::observe::lock_and_take_snapshot;
 use crate::workflow::operation::Operation;
@@ -67,6 +67,7 @@ fn run_drbd_upgrade_rounds(
                 .is_some_and(|facts| drbd::is_conversion_due(cluster, facts))
         };
         if !is_due(direction.to) && !is_due(direction.from) {
+            context.record_nothing_to_do();
             let result = if *changed { "done" } else { "nothing to do" };
             return print_drbd_upgrade_result(context, cluster, &versions, result);
         }
@@ -89,7 +90,7 @@ fn run_drbd_upgrade_rounds(
             let steps = &format_drbd_upgrade_prompt(direction);
             report::print_message(steps);
             report::record_planned_steps(steps);
-            return job.map_or(Ok(()), |job| report_dry_run(&operation, &job.plan, false));
+            return job.map_or(Ok(()), |job| report_partial_dry_run(&operation, &job.plan, false));
         }
 
         if !confirmed {
