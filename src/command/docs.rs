@@ -40,6 +40,9 @@ const UNSEARCHED_PAGES: &[&str] = &["command-reference", "metrics-reference"];
 /// Pages that mention every command once, and are therefore not about any particular command.
 const OVERVIEW_PAGES: &[&str] = &["emergency", "findings", "inventory-keys", "reference"];
 
+/// The number of pages that are listed for a query without a good answer.
+const MAX_RELATED_PAGES: usize = 5;
+
 /// A generated page with the `--help` text of every command.
 static COMMANDS_PAGE: LazyLock<String> = LazyLock::new(|| {
     let root = crate::command::Cli::command();
@@ -87,21 +90,15 @@ pub struct DocsArgs {
 /// pages if there are none.
 pub fn run_docs(context: &CommandContext, args: &DocsArgs) -> Result<()> {
     if args.page.is_empty() {
-        let title =
-            |text: &'static str| text.lines().next().unwrap_or_default().trim_start_matches("# ");
-        let lines: Vec<String> =
-            PAGES.iter().map(|(name, text)| format!("  {name:<19}{}", title(text))).collect();
         report::print_data(&format!(
             "{}\n\n`mfsctl docs NAME` prints one of them. `mfsctl docs WORDS` searches the manual.",
-            lines.join("\n")
+            format_page_list(PAGES.iter().copied())
         ));
         return Ok(());
     }
 
     let query = args.page.join(" ").trim().to_lowercase();
-    let hint = "use other words, or fewer; `mfsctl docs` lists the pages";
-    let (name, mut text) = find_in_manual(&query)
-        .ok_or_else(|| Error::input(format!("no page says {query:?}")).hint(hint))?;
+    let (name, mut text) = find_in_manual(&query).ok_or_else(|| no_answer_error(&query))?;
     if name != query {
         report::print_message(&format!("`mfsctl docs {name}` has more"));
         text = qualify_local_links(name, &text);
@@ -116,6 +113,31 @@ pub fn run_docs(context: &CommandContext, args: &DocsArgs) -> Result<()> {
         report::print_data(&page);
     }
     Ok(())
+}
+
+/// Formats the name and the title of each page, one page on each line.
+fn format_page_list<'a>(pages: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let line = |(name, text): (&str, &str)| {
+        let title = text.lines().next().unwrap_or_default().trim_start_matches("# ");
+        format!("  {name:<19}{title}")
+    };
+    pages.map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Builds the error for a query without a good answer. It lists the closest pages, or all pages if
+/// none has any of the words.
+fn no_answer_error(query: &str) -> Error {
+    let related = SEARCH_INDEX.related_pages(query);
+    let list = if related.is_empty() {
+        format!("it has these pages:\n{}", format_page_list(PAGES.iter().copied()))
+    } else {
+        let names = related.into_iter().take(MAX_RELATED_PAGES);
+        let pages = names.filter_map(|name| all_pages().find(|(other, _)| *other == name));
+        format!("these pages come closest:\n{}", format_page_list(pages))
+    };
+
+    Error::input(format!("the manual has no good answer to {query:?}; {list}"))
+        .hint("`mfsctl docs NAME` prints a page; or search with other words")
 }
 
 /// Renders a command and its subcommands as Markdown sections, each with the summary, the examples
@@ -374,7 +396,7 @@ mod tests {
         ("`automatic failover is paused`", &["automatic failover is paused"]),
         ("`unreachable`", &["unreachable"]),
         ("## Somebody deleted files", &["recover a deleted file from the trash"]),
-        ("## A disk of a chunkserver is failing", &["a disk is dying"]),
+        ("## A disk of a chunkserver is failing", &["a disk is dying", "disk died"]),
         ("## Mounts of the clients", &["how do I mount the filesystem on my machine"]),
         ("# Install mfsctl", &["licence"]),
         ("| virtual IP", &["what is a virtual IP and which address do I pick"]),
@@ -429,6 +451,23 @@ mod tests {
             find_in_manual("replace a masters disk").map(|(page, _)| page),
             Some("nodes-and-disks")
         );
+    }
+
+    #[test]
+    fn a_row_of_a_procedure_is_not_shown_without_its_steps() {
+        let (_, text) = find_in_manual("master died").unwrap();
+        assert!(text.starts_with("## The active master is gone"), "{text}");
+        assert!(text.contains("    mfsctl failover --force\n"), "{text}");
+    }
+
+    #[test]
+    fn a_query_without_a_good_answer_lists_pages() {
+        for (query, page) in [("banana master", "  masters "), ("xyzzy", "  emergency ")] {
+            assert_eq!(find_in_manual(query), None, "{query}");
+            let message = no_answer_error(query).message();
+            assert!(message.starts_with("the manual has no good answer"), "{message}");
+            assert!(message.contains(page), "{message}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod words;
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
+use indexmap::IndexSet;
 
 pub use self::passage::split_into_sections;
 use self::passage::{MAX_EXCERPT_WORDS, ManualPassage, parse_passages};
@@ -119,11 +120,22 @@ impl SearchIndex {
         Self { passages, rarity, mean_length: mean }
     }
 
-    /// Returns the page name and the text of the best match for `query`, or `None` if nothing
-    /// matches. Close matches are appended while the text stays short.
+    /// Returns the page name and the text of the best match for `query`, or `None` if there is no
+    /// good one. Close matches are appended while the text stays short.
     pub fn best_excerpt(&self, query: &str) -> Option<(&'static str, String)> {
         let ranked = self.rank_passages(query);
         let (best, first) = ranked.first()?;
+
+        let phrase = query.trim().to_lowercase();
+        if first.quoted_messages(&phrase).next().is_none() {
+            if self.lacks_most_words(&phrase) {
+                return None;
+            }
+            if first.needs_its_procedure(&self.parse_query_terms(&phrase)) {
+                return Some((first.page, first.section.to_owned()));
+            }
+        }
+
         let close_matches: Vec<&ManualPassage> = ranked
             .iter()
             .take_while(|(score, _)| *score >= best * CLOSE_MATCH_RATIO)
@@ -153,6 +165,21 @@ impl SearchIndex {
             }
         }
         Some((first.page, text))
+    }
+
+    /// Returns whether at least half of the significant words of `phrase` are not in the manual.
+    /// The ranking ignores those, so its best match is probably about something else.
+    fn lacks_most_words(&self, phrase: &str) -> bool {
+        // Chinese is split into pairs of characters, many of which are not words.
+        let words = self.significant_words(phrase).into_iter().filter(|word| word.is_ascii());
+        let (unknown, known): (Vec<Stem>, Vec<Stem>) =
+            words.partition(|word| self.expand_word(word).is_empty());
+        !unknown.is_empty() && unknown.len() >= known.len()
+    }
+
+    /// Returns the names of the pages that match any word of `query`, best first.
+    pub fn related_pages(&self, query: &str) -> IndexSet<&'static str> {
+        self.rank_passages(query).into_iter().map(|(_, passage)| passage.page).collect()
     }
 
     /// Returns the section that the first link in a table row or list item points to.
@@ -248,11 +275,8 @@ impl SearchIndex {
                     .powi(2);
 
             // The query may be a pasted message. A longer message is stronger evidence.
-            let pasted = passage
-                .messages
-                .iter()
-                .filter(|message| message.iter().all(|piece| phrase.contains(piece.as_str())));
-            score += pasted
+            score += passage
+                .quoted_messages(&phrase)
                 .map(|message| {
                     QUESTION_MATCH_BONUS + 10.0 * message.join(" ").split(' ').count() as f64
                 })
@@ -306,10 +330,15 @@ impl SearchIndex {
         total_overlap / norm_squared.sqrt()
     }
 
-    /// Splits a query into terms, expanded with synonyms or typo corrections. Drops duplicates and
-    /// words that the manual does not contain, and also stop words unless the query has nothing
-    /// else.
+    /// Splits a query into terms, and drops the words that the manual does not contain.
     fn parse_query_terms(&self, phrase: &str) -> Vec<QueryTerm> {
+        let words = self.significant_words(phrase);
+        words.iter().map(|word| self.expand_word(word)).filter(|term| !term.is_empty()).collect()
+    }
+
+    /// Returns the stems of a query without duplicates, and without stop words unless the query has
+    /// nothing else.
+    fn significant_words(&self, phrase: &str) -> Vec<Stem> {
         // A path that the manual does not mention is the operator's own, and is useless for the
         // search.
         let is_known = |word: &&str| {
@@ -325,26 +354,22 @@ impl SearchIndex {
         }
         let mut seen = BTreeSet::new();
         significant.retain(|word| seen.insert(*word));
+        significant.into_iter().cloned().collect()
+    }
 
-        let expand = |word: &Stem| {
-            let synonyms = SYNONYMS
-                .get(word)
-                .into_iter()
-                .flatten()
-                .map(|other| (other.clone(), SYNONYM_WEIGHT));
-            let mut term: QueryTerm = [(word.clone(), 1.0)].into_iter().chain(synonyms).collect();
-            term.retain(|(word, _)| self.rarity.contains_key(word));
-            if term.is_empty() {
-                term.extend(
-                    self.rarity
-                        .keys()
-                        .filter(|other| is_typo_of(word, other))
-                        .map(|other| (other.clone(), TYPO_WEIGHT)),
-                );
-            }
-            term
-        };
-        significant.into_iter().map(expand).filter(|word| !word.is_empty()).collect()
+    /// Returns the indexed stems for a typed word: the word and its synonyms, or else corrections
+    /// of a typo.
+    fn expand_word(&self, word: &Stem) -> QueryTerm {
+        let synonyms =
+            SYNONYMS.get(word).into_iter().flatten().map(|other| (other.clone(), SYNONYM_WEIGHT));
+        let mut term: QueryTerm = [(word.clone(), 1.0)].into_iter().chain(synonyms).collect();
+        term.retain(|(word, _)| self.rarity.contains_key(word));
+
+        if term.is_empty() {
+            let corrections = self.rarity.keys().filter(|other| is_typo_of(word, other));
+            term.extend(corrections.map(|other| (other.clone(), TYPO_WEIGHT)));
+        }
+        term
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use foldhash::{HashMap, HashSet};
 
+use super::QueryTerm;
 use super::words::{NEGATION_WORD, Stem, count_words, significant_stems};
 
 /// Weight of a word in the section's heading. A word in the passage itself has the weight 1.
@@ -82,6 +83,21 @@ impl ManualPassage {
             .filter(|block| block.starts_with("    "))
             .map_or_else(String::new, |block| format!("{block}\n\n"));
         format!("{heading}\n\n{command}{head}\n{rows}\n")
+    }
+
+    /// Returns whether this row or item belongs to numbered steps, and matches some of the `terms`
+    /// only through its section. The query is then about the whole procedure.
+    pub fn needs_its_procedure(&self, terms: &[QueryTerm]) -> bool {
+        let is_in_row =
+            |term: &QueryTerm| term.iter().any(|(word, _)| self.weights.contains_key(word));
+        self.standalone.is_some() && self.section.contains("\n1. ") && !terms.iter().all(is_in_row)
+    }
+
+    /// Returns those of the passage's messages that the lower-case `phrase` quotes.
+    pub fn quoted_messages<'a>(&'a self, phrase: &'a str) -> impl Iterator<Item = &'a Vec<String>> {
+        self.messages
+            .iter()
+            .filter(move |message| message.iter().all(|piece| phrase.contains(piece)))
     }
 
     /// Returns the weight of a stem, or `None` if it does not occur in the passage's section.
