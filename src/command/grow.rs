@@ -93,7 +93,7 @@ pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
     let plan = plan_growth(&playbook, &cluster, &snapshot, &request, &layers, target_bytes)?;
     ensure_no_refused_or_unknown_hosts(&operation, &[&plan])?;
     if plan.is_empty() {
-context.record_nothing_to_do();
+        context.record_nothing_to_do();
         if request.use_all_space {
             report::print_message(
                 "the masters have no free space that both could use: enlarge the disks of both, or \

@@ -13,8 +13,8 @@ use serde_json::json;
 
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
-use crate::fact::journal::RunResult;
 use crate::error::{Error, Result, quote_if_needed};
+use crate::fact::journal::RunResult;
 use crate::health::preflight::CheckName;
 use crate::health::preflight::removal::ACCEPTABLE_CHECKS;
 use crate::inventory::model::{Cluster, Node, NodeRole};

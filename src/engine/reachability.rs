@@ -19,8 +19,8 @@ impl ReachabilityTracker {
         Self { inner, has_tried: AtomicBool::new(false), has_connected: AtomicBool::new(false) }
     }
 
-    /// Returns whether there were attempts to connect, and all of them have failed. No node can have
-    /// been changed then.
+    /// Returns whether there were attempts to connect, and all of them have failed. No node can
+    /// have been changed then.
     pub fn have_all_attempts_failed(&self) -> bool {
         self.has_tried.load(Ordering::Relaxed) && !self.has_connected.load(Ordering::Relaxed)
     }

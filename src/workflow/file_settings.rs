@@ -84,7 +84,7 @@ pub fn confirm_setting_changes(
     if args.dry_run {
         lines.chain(lowers_protection.then_some(consequence)).for_each(report::print_planned_steps);
         if changes.is_empty() {
-operation.context.record_nothing_to_do();
+            operation.context.record_nothing_to_do();
             report::print_message("nothing to do: the setting is in effect already");
         }
         return Ok(false);

@@ -80,7 +80,7 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     let mut timings = None;
     match remaining {
         RemainingAdoptionWork::Nothing => {
-context.record_nothing_to_do();
+            context.record_nothing_to_do();
             report::print_message(
                 "nothing to do: there is no unmanaged failover setup to adopt; `mfsctl provision` \
                  applies the inventory to the cluster",

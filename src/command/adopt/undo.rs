@@ -44,7 +44,7 @@ pub fn run_adopt_undo(
         facts_of(state, &n.name)
             .is_some_and(|facts| adoption_stage(facts) == AdoptionStage::NotStarted)
     }) {
-operation.context.record_nothing_to_do();
+        operation.context.record_nothing_to_do();
         report::print_message("nothing to undo: no adoption was started");
         return Ok(());
     }

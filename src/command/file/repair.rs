@@ -127,7 +127,7 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
 
     let damaged = find_lasting_damage(&mut operation, args, &targets, &unknown_servers)?;
     if damaged.is_empty() {
-context.record_nothing_to_do();
+        context.record_nothing_to_do();
         report::print_message("nothing is missing: every chunk has a readable replica");
         if context.is_json() {
             report::print_json(&json!({ "cluster": cluster.name, "files": [] }));

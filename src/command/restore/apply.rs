@@ -180,7 +180,7 @@ fn restore_metadata(
         return finish_earlier_rebuild(operation, args);
     }
     if keeps_live_metadata && let Some(version) = live_version {
-operation.context.record_nothing_to_do();
+        operation.context.record_nothing_to_do();
         report::print_message(&format!("nothing to do: mfsmaster serves at version {version}"));
         report::print_message(
             "to go back to another state of the metadata, choose it with --from; --list shows all",

@@ -53,7 +53,7 @@ pub fn rehearse_restore(
     );
     if args.dry_run {
         // A rehearsal changes nothing in the cluster.
-operation.context.record_nothing_to_do();
+        operation.context.record_nothing_to_do();
         if operation.context.is_json() {
             report::print_json(&json!({
                 "on": node,

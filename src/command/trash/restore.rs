@@ -146,7 +146,9 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
     }
 
     if args.dry_run {
-if restores.is_empty() {context.record_nothing_to_do();}
+        if restores.is_empty() {
+            context.record_nothing_to_do();
+        }
         print_restore_dry_run(context, &cluster.name, &restores, older.len());
         spread_warning
             .iter()

@@ -84,7 +84,7 @@ impl ConversionRun<'_, '_> {
             ));
         };
         if cluster.nodes.iter().all(|node| conversion_phase(state, node).is_none()) {
-self.operation.context.record_nothing_to_do();
+            self.operation.context.record_nothing_to_do();
             report::print_message("nothing to undo: no conversion was started");
             return Ok(());
         }
