@@ -141,7 +141,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let overlay = w.lab().dir().join("overlay.yaml");
         let own = w.lab().ssh_key_path().display().to_string();
         w.mfsctl_with_file_edit(&overlay, &own, &key.display().to_string(), DRY_RUN, 120)
-            .assert_exit(4)
+            .assert_exit(3)
             .assert_output(&["m1: login as root refused", "foreign"]);
     }),
     ("a_changed_host_key", |w| {
@@ -200,7 +200,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             &["provision", "--dry-run", "--limit", "cl"],
             120,
         )
-        .assert_exit(4)
+        .assert_exit(3)
         .assert_output(&["cl: plain may not become root"]);
         w.mfsctl_with_file_edit(
             &overlay,
@@ -230,7 +230,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 &["provision", "--dry-run", "--limit", "cl"],
                 120,
             )
-            .assert_exit(4);
+            .assert_exit(3);
 
         assert!(
             !format!("{}{}", ran.stdout, ran.stderr).contains("mistaken"),
