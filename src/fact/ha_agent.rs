@@ -638,8 +638,13 @@ mod tests {
 
     #[test]
     fn probe_runs_on_this_machine() {
-        let facts = parse_ha_agent_facts(&run_shell(&ha_agent_probe().script)).unwrap();
-        assert_eq!(facts.requested_role, None, "no takeover runs on a machine that tests");
+        // This machine may be a master, so the probe reads an empty directory instead of its state.
+        let dir = FakeNodeDir::with_files(&[]);
+        let script = ha_agent_probe()
+            .script
+            .replace("/var/lib/mfs-ha", &dir.path_of("var"))
+            .replace("/run/mfs-ha", &dir.path_of("run"));
+        assert_eq!(parse_ha_agent_facts(&run_shell(&script)).unwrap().requested_role, None);
     }
 
     #[test]

@@ -217,6 +217,10 @@ mod tests {
 
     #[test]
     fn probe_runs_on_this_machine() {
+        // A new container has sent no TCP segment yet.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+
         let load = parse_load(&run_shell(&load_probe().script)).unwrap();
         assert!(
             load.uptime > 0.0

@@ -162,19 +162,19 @@ mod tests {
     use crate::survey::discover::bare_node;
 
     #[test]
-    fn this_machine_has_no_cluster() {
-        let machine = survey_unmanaged_machine(
+    fn this_machine_can_be_surveyed() {
+        let mut machine = survey_unmanaged_machine(
             &bare_node("here", NodeSshConfig::default()),
             &mut LocalTransport::new("here"),
         )
         .unwrap();
-        assert!(
-            !machine.name().is_empty() && machine.file_text("/etc/hosts").contains("localhost")
-        );
-        assert!(
-            unmanaged::draft::draft_inventory(&[machine], "x", &mut Default::default())
-                .unwrap_err()
-                .contains("mfsmaster runs on none")
-        );
+        assert!(!machine.name().is_empty());
+        assert_eq!(machine.file_text("/etc/hosts"), std::fs::read_to_string("/etc/hosts").unwrap());
+
+        // MooseFS may be running on this machine.
+        machine.discovery.daemons.clear();
+        let draft = unmanaged::draft::draft_inventory(&[machine], "x", &mut Default::default());
+        let error = draft.unwrap_err();
+        assert!(error.contains("mfsmaster runs on none"), "{error}");
     }
 }
