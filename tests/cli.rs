@@ -1,7 +1,7 @@
 //! Tests the command line as an operator meets it: help, invalid flags and invalid inventories. No
 //! test here contacts a host. Start with [`run_mfsctl`] and [`run_in_process`].
 
-mod flags;
+pub mod flags;
 
 use std::ffi::{OsStr, OsString};
 use std::fs::Permissions;

@@ -6,10 +6,12 @@
 mod awaited_tail;
 mod cluster;
 mod commit_speed;
+mod contract;
 mod reboot;
 mod screen;
 mod scripting;
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -59,18 +61,19 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
         run_as_child_process(&command_line);
     }
 
-    let home = tempfile::tempdir().unwrap();
-    std::fs::write(home.path().join("inventory.yaml"), inventory).unwrap();
+    run_command_in(tempfile::tempdir().unwrap().path(), inventory, command_line)
+}
+
+/// Runs a command like [`run_command_on`], with `home` as its home and working directory.
+fn run_command_in(home: &Path, inventory: &str, command_line: &str) -> String {
+    std::fs::write(home.join("inventory.yaml"), inventory).unwrap();
     let mut command = Command::new("/usr/bin/env");
 
     // Tests that run as a background job inherit an ignored SIGINT.
     command.arg("--default-signal=INT").arg(std::env::current_exe().unwrap());
+    command.args(["--exact", "commands::clients", "--nocapture"]).env_clear().current_dir(home);
     command
-        .args(["--exact", "commands::clients", "--nocapture"])
-        .env_clear()
-        .current_dir(home.path());
-    command
-        .env("HOME", home.path())
+        .env("HOME", home)
         .env("USER", "tester")
         .env("COLUMNS", "120")
         .env(COMMAND_LINE_VAR, command_line);
@@ -84,7 +87,7 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
     // Nodes work concurrently, so their progress lines come in any order.
     let progress = regex::Regex::new(r"(?m)^ +\d+\.\ds .*\n").unwrap();
     let stderr = progress.replace_all(&stderr, "");
-    let sent = std::fs::read_to_string(home.path().join("sent")).unwrap_or_default();
+    let sent = std::fs::read_to_string(home.join("sent")).unwrap_or_default();
     let transcript = format!(
         "exit {}\n\n{stdout}\n--- said\n{stderr}\n--- sent\n{sent}",
         output.status.code().unwrap_or(-1)

@@ -129,6 +129,7 @@ const NODES: [(&str, &str); 7] = [
 /// - `warm`: the standby has the metadata in memory;
 /// - `reboot [VARIANT]`: the nodes can reboot, as [`super::reboot::simulate_reboots`] describes;
 /// - `idle`: neither master serves;
+/// - `offline`: no node answers;
 /// - `alone VARIANT`: `m2` is off, and `m1` does not serve. With `awaiting`, `m1` waits for the tail
 ///   of memory commit; with `starting`, it is also Primary for another attempt; with `unaware`, its
 ///   next start will find the tail missing; with `complete`, it needs no tail;
@@ -288,6 +289,9 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
     };
     if words[0] == "alone" {
         power_off("m2");
+    }
+    if words[0] == "offline" {
+        NODES.iter().for_each(|(node, _)| power_off(node));
     }
     power_off("dead");
     fake

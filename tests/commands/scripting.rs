@@ -13,7 +13,7 @@ use super::run_command;
 
 /// A command line for every command that contacts nodes. It is also run with `--dry-run` and with
 /// `--yes` if it has those flags.
-const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; doctor slow; \
+pub const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; doctor slow; \
                              doctor --fix; ok-to-stop c1; stop; idle: start; restart c1; reboot: \
                              reboot c1; switchover; failover; failback; drill; grow --size 768MiB; \
                              node add k1; node remove c1; disk add c1 /mnt/mfs1; disk remove c1 \
@@ -63,18 +63,18 @@ impl Connector for InterruptingConnector {
     }
 }
 
-fn without_scenario(line: &str) -> &str {
+pub fn without_scenario(line: &str) -> &str {
     line.rsplit(": ").next().unwrap()
 }
 
-fn accepts(line: &str) -> bool {
+pub fn accepts(line: &str) -> bool {
     mfsctl::command::parse_command_line(
         format!("mfsctl {}", without_scenario(line)).split(' ').map(Into::into),
     )
     .is_ok()
 }
 
-fn run(line: &str) -> String {
+pub fn run(line: &str) -> String {
     if line.contains("jobs ") {
         return super::run_command_on(
             &format!("{}jobs: {{backup: hourly}}\n", super::cluster::INVENTORY),
@@ -90,7 +90,7 @@ fn run(line: &str) -> String {
 }
 
 /// Returns the standard output in a transcript as JSON, or null if it is not one document.
-fn document_of(transcript: &str) -> Value {
+pub fn document_of(transcript: &str) -> Value {
     serde_json::from_str(
         transcript.split_once("\n\n").unwrap().1.split_once("\n--- said").unwrap().0,
     )
