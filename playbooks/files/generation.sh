@@ -1,1 +1,1 @@
-# Generation of these scripts: 89
+# Generation of these scripts: 90
