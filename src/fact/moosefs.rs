@@ -228,6 +228,7 @@ mod tests {
 
     use super::*;
     use crate::fact::testing::{FakeNodeDir, run_shell};
+    use crate::inventory::layout::moosefs::DATA_DIR;
     use crate::inventory::model::{Cluster, Node, NodeRole};
     use crate::inventory::{LoadOptions, load_inventory};
 
@@ -253,7 +254,9 @@ mod tests {
     /// Runs the probe on this machine for the first node with `role`.
     fn probe_role(cluster: &Cluster, role: NodeRole) -> MooseFsFacts {
         let node = cluster.nodes_with_role(role).next().unwrap();
-        run_and_parse(cluster, node, &moosefs_probe(cluster, node).script)
+        // This machine may have the metadata of its own MooseFS in the default directory.
+        let script = moosefs_probe(cluster, node).script.replace(DATA_DIR, "/nonexistent/mfs");
+        run_and_parse(cluster, node, &script)
     }
 
     /// Runs `script`, asserts that it prints no errors, and parses its output as that of `node`.
