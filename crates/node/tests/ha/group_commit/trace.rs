@@ -4,7 +4,6 @@
 use std::fs;
 use std::time::Duration;
 
-use group_commit::LIBRARY;
 use group_commit::control::ControlField::{BatchUntil, Changes, LacksFsync};
 use rustix::process::Signal;
 
@@ -18,7 +17,7 @@ use crate::ha::warm::pair::WarmPair;
 const START_TRACED: &str = r#"mount -t tmpfs shm /dev/shm
     exec strace -y -o trace -e 'trace=/write|send|splice|sync|clone|fork|rename|exit' \
         -e inject=fsync:signal=CHLD:delay_exit=5ms -e inject=write:signal=CHLD:when=50+11 \
-        -E "LD_PRELOAD=$PWD/library.so:$(ls /usr/lib/*/faketime/libfaketime.so.1)" -E "MFS_GROUP_COMMIT=$PWD/run/cold-master.control" \
+        -E "LD_PRELOAD=$PWD/library.so:/usr/\$LIB/faketime/libfaketime.so.1" -E "MFS_GROUP_COMMIT=$PWD/run/cold-master.control" \
         -E "FAKETIME_TIMESTAMP_FILE=$PWD/clock" -E FAKETIME_CACHE_DURATION=1 -E FAKETIME_DONT_FAKE_MONOTONIC=1 \
         real/mfsmaster -c etc/mfsmaster.cfg -f start"#;
 
@@ -72,31 +71,35 @@ fn summarize(trace: &str) -> TraceSummary {
 }
 
 /// How the traced mfsmaster is set up.
-struct TracedRun<'a> {
-    library: &'a [u8],
+struct TracedRun {
+    /// Changes the library that the node program has installed.
+    edit_library: fn(&mut [u8]),
     save_mode: u8,
     lacks_fsync: bool,
     batch_until: u64,
 }
 
-impl Default for TracedRun<'_> {
+impl Default for TracedRun {
     fn default() -> Self {
-        Self { library: LIBRARY, save_mode: 2, lacks_fsync: false, batch_until: u64::MAX }
+        Self { edit_library: |_| (), save_mode: 2, lacks_fsync: false, batch_until: u64::MAX }
     }
 }
 
-impl TracedRun<'_> {
+impl TracedRun {
     /// Traces mfsmaster under load, through a full hour with its rotation and save, and through a
     /// clean exit. Also returns the number of changes that the library has counted.
     fn trace(&self, mfsmaster: &RealMfsmaster) -> (TraceSummary, u64) {
         let mut pair = WarmPair::new(mfsmaster);
+        pair.enable_group_commit(mfsmaster);
         pair.stop_active(Signal::TERM);
         pair.sh(&format!(
             "sed -i '/^CHANGELOG_SAVE_MODE/s/2/{}/' etc/mfsmaster.cfg && echo +0 >clock",
             self.save_mode
         ));
-        mfsmaster.copy_executable(&pair.node.path("real"));
-        fs::write(pair.node.path("library.so"), self.library).unwrap();
+
+        let mut library = fs::read(pair.node.path("group-commit.so")).unwrap();
+        (self.edit_library)(&mut library);
+        fs::write(pair.node.path("library.so"), library).unwrap();
         write_control(
             &pair.node,
             &[(LacksFsync, self.lacks_fsync.into()), (BatchUntil, self.batch_until)],
@@ -177,12 +180,13 @@ fn each_line_is_flushed_once_the_lease_has_expired() {
 
 #[test]
 fn the_trace_convicts_a_library_that_misses_writev() {
-    let mut broken = LIBRARY.to_vec();
-    let symbol = broken.windows(8).position(|bytes| bytes == b"\0writev\0").unwrap();
-    broken[symbol + 1] = b'W';
+    let rename_writev = |library: &mut [u8]| {
+        let symbol = library.windows(8).position(|bytes| bytes == b"\0writev\0").unwrap();
+        library[symbol + 1] = b'W';
+    };
 
     let (summary, _) =
-        TracedRun { library: &broken, ..TracedRun::default() }.trace(&oldest_mfsmaster());
+        TracedRun { edit_library: rename_writev, ..TracedRun::default() }.trace(&oldest_mfsmaster());
 
     assert!(
         summary.violations.iter().filter(|call| call.starts_with("writev(")).count() > 20,
