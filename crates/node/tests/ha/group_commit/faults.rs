@@ -71,7 +71,8 @@ fn after_a_failed_flush_the_node_steps_down_and_starts_only_from_a_new_mount() {
     node.run_ha(&["master-exited"]);
 
     node.wait_until("it has a fault", |node| {
-        node.read("run/fault").contains("could not be flushed: Input/output error")
+        let fault = node.read("run/fault");
+        fault.contains("could not be flushed: ") && fault.contains("(os error 5)")
     });
     assert!(!node.read("calls").contains("systemctl start"), "{}", node.read("calls"));
 

@@ -110,7 +110,7 @@ fn a_failed_background_flush_ends_mfsmaster_and_leaves_the_session_open() {
 
     pair.active.sh("mkdir mnt/second");
 
-    assert!(pair.wait_for_end_of_session().contains("Input/output error"));
+    assert!(pair.wait_for_end_of_session().contains("(os error 5)"));
     pair.active.wait_until("mfsmaster exits", || !is_running(pair.master_pid));
     assert_eq!(read_control(&pair.active.node, CONTROL, FlushError), 5);
     assert!(pair.active.node.exists(MARKER));
