@@ -3,7 +3,7 @@ SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
 MFSCTL := target/debug/mfsctl
 PREFIX ?= /usr/local
 
-.PHONY: all setup build demo demo-down test test-lab chaos simulate lint bench install static-build dist generate release-check
+.PHONY: all setup build demo demo-down test test-lab test-arm64 chaos simulate lint bench install static-build dist generate release-check
 
 all: build
 
@@ -26,6 +26,10 @@ test: setup
 # All tests on virtual machines that have not passed on this code; takes hours. LAB=drill,backup runs only these groups.
 test-lab: setup
 	@scripts/test all-lab
+
+# The tests of the node program on ARM64, under emulation.
+test-arm64: setup
+	@scripts/test-arm64
 
 # Injects faults for hours, and writes a report to tests/lab/chaos/results. RUNS=10 repeats each
 # scenario, ONLY=a,b selects scenarios, and FAULTS=200 SEED=1 injects random faults instead. LOAD=16
