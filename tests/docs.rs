@@ -149,6 +149,34 @@ fn every_command_in_the_manual_parses() {
     assert!(checked_count > 200, "only {checked_count} commands were found");
 }
 
+/// A text may name a command without its arguments, but not where it tells the reader to run it.
+#[test]
+fn every_command_to_run_has_its_required_arguments() {
+    let instruction = regex::Regex::new(r"\b[Rr]un `(mfsctl [^`{…]+)`").unwrap();
+    let program = shown::user_visible_texts()
+        .into_iter()
+        .map(|(file, line, text)| (format!("{}:{line}", file.display()), text));
+    let pages = read_all_pages()
+        .into_iter()
+        .map(|page| (page.path.display().to_string(), fs::read_to_string(&page.path).unwrap()));
+
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
+    for (place, text) in program.chain(pages) {
+        for found in instruction.captures_iter(&text) {
+            checked_count += 1;
+            let lacks_argument = page::mfsctl_invocations(&found[1])
+                .into_iter()
+                .filter_map(|words| Cli::try_parse_from(words).err())
+                .any(|error| error.kind() == ErrorKind::MissingRequiredArgument);
+            problems.extend(lacks_argument.then(|| format!("{place}: {}", &found[1])));
+        }
+    }
+
+    assert_no_problems(&problems, "commands lack a required argument");
+    assert!(checked_count > 100, "only {checked_count} commands were found");
+}
+
 /// An operator who counts on a confirmation prompt that never comes loses data.
 #[test]
 fn prompts_that_yes_does_not_cover_are_in_the_help_too() {

@@ -261,9 +261,9 @@ super::entries! {
     CHANGELOG_TORN: Warning "changelog-torn", "a finished changelog ends with an incomplete line",
         "mfsmaster silently ignores the whole file at a restart or restore: all later changes are \
          lost.",
-        "Run `mfsctl backup-meta` before any restart of the master. `mfsctl restore-meta --list` \
-         shows the newest version that each copy can restore. To repair a metalogger's changelog, \
-         run `systemctl restart moosefs-metalogger`.";
+        "Run `mfsctl backup-meta --to DIR` before any restart of the master. `mfsctl restore-meta \
+         --list` shows the newest version that each copy can restore. To repair a metalogger's \
+         changelog, run `systemctl restart moosefs-metalogger`.";
     CHANGELOG_ENDLESS: Warning "changelog-endless", "changelogs are not rotated",
         "MooseFS 4.56.5 to 4.57.0 rotates the changelog only when the master stops, and \
          metaloggers up to 4.57.4 never do. The changelogs fill the disks. After a crash, the \

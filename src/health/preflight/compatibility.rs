@@ -79,7 +79,8 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     if (differences.is_empty() || compatible)
         && let Some(mut result) = check_metadata_format_reversible(context, context.to)
     {
-        result.fix += ". Before a switchover without that command, run `mfsctl backup-meta`";
+        result.fix +=
+            ". Before a switchover without that command, run `mfsctl backup-meta --to DIR`";
         return result;
     }
 
@@ -103,7 +104,8 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
         format!(
             "`mfsctl upgrade masters --to-version {version}` switches over and upgrades {from} \
              too: it cannot read what {to} will save, so there is no way back, and no standby \
-             until then. Before a switchover without that command, run `mfsctl backup-meta`"
+             until then. Before a switchover without that command, run `mfsctl backup-meta --to \
+             DIR`"
         )
     } else {
         let version = from_packages.version("moosefs-master").map_or("VERSION", upstream_version);

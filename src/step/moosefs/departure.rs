@@ -300,7 +300,7 @@ fn plan_record_departure(view: &StepView) -> StepOutcome {
     else {
         return StepOutcome::refused(
             "the node or disk to remove is not specified",
-            "run `mfsctl node remove` or `mfsctl disk remove`",
+            "run `mfsctl node remove NODE` or `mfsctl disk remove NODE PATH`",
         );
     };
 
