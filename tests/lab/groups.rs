@@ -12,7 +12,7 @@ use crate::operations::{
     job_commands, reboot, returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
 use crate::platforms::{
-    cgroup_v1, lived_in, official_repository, routed_vip, selinux, servers, ubuntu_tools,
+    cgroup_v1, debian_11, lived_in, official_repository, routed_vip, selinux, servers, ubuntu_tools,
 };
 use crate::provisioning::{
     adopt, adopt_drbd, adopt_managers, adopt_plain, bad_environment, cluster_removal, config_trial,
@@ -21,7 +21,7 @@ use crate::provisioning::{
 };
 use crate::recovery::{backup, only_copy, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
-use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade};
+use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade, system_upgrade};
 use crate::{LabScenario, chaos};
 
 /// Expands to the text of an inventory in `inventories/`.
@@ -360,6 +360,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     )
     .variant("forky"),
     ScenarioGroup::new("moosefs-3-to-4", inventory!("four"), &[moosefs_4::UPGRADE_SCENARIOS]),
+    ScenarioGroup::new("debian-12-to-13", inventory!("servers"), &[system_upgrade::SCENARIOS]),
     ScenarioGroup::new(
         "old-moosefs",
         inventory!("old"),
@@ -375,6 +376,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("selinux", inventory!("servers"), &[selinux::SCENARIOS]),
     ScenarioGroup::new("bonds-and-updates", inventory!("servers"), &[servers::SCENARIOS]),
     ScenarioGroup::new("routed-vip", inventory!("servers"), &[routed_vip::SCENARIOS]),
+    ScenarioGroup::new("debian-11", inventory!("servers"), &[debian_11::SCENARIOS]),
     ScenarioGroup::new("cgroup-v1", inventory!("servers"), &[cgroup_v1::SCENARIOS]),
     ScenarioGroup::new(
         "ubuntu-tools",

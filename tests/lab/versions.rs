@@ -5,3 +5,4 @@ pub mod moosefs_4;
 pub mod old_moosefs;
 pub mod released;
 pub mod rolling_upgrade;
+pub mod system_upgrade;

@@ -14,6 +14,8 @@ use super::host_command::HostCommand;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum DebianSuite {
+    /// Debian 11, with MooseFS 3.0.115
+    Bullseye,
     /// Debian 12, with MooseFS 3.0
     #[default]
     Bookworm,
@@ -27,6 +29,7 @@ impl DebianSuite {
     /// Returns the code name, as used in apt sources and in `VERSION_CODENAME`.
     pub fn codename(self) -> &'static str {
         match self {
+            Self::Bullseye => "bullseye",
             Self::Bookworm => "bookworm",
             Self::Trixie => "trixie",
             Self::Forky => "forky",
@@ -36,7 +39,7 @@ impl DebianSuite {
     /// Returns the packages of MooseFS's web interface in this release, separated by spaces.
     pub(super) fn web_interface_packages(self) -> &'static str {
         match self {
-            Self::Bookworm | Self::Trixie => "moosefs-cgi moosefs-cgiserv",
+            Self::Bullseye | Self::Bookworm | Self::Trixie => "moosefs-cgi moosefs-cgiserv",
             Self::Forky => "moosefs-gui",
         }
     }

@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::LabDirs;
 use super::cache::BuildCache;
 use super::debian::{self, DebianSuite};
 use super::error::{LabError, Result};
@@ -107,6 +108,54 @@ pub fn ensure_extended_repository(
     Ok(dir.join(PUBLIC_DIR))
 }
 
+/// Returns the served directory of a cached repository from which machines upgrade their system to
+/// `suite`. Each of `dpkg_statuses` is the content of one machine's dpkg status file.
+pub fn ensure_upgrade_repository(
+    dirs: &LabDirs,
+    suite: DebianSuite,
+    dpkg_statuses: &[&str],
+    progress: ProgressCallback<'_>,
+) -> Result<PathBuf> {
+    let cache = BuildCache::new(dirs.cache.clone());
+    let definition = [&[BUILD_VERSION, suite.codename()], dpkg_statuses].concat();
+    let dir = cache.get_or_build("upgrade-packages", &definition, progress, |dir| {
+        run_with_progress(progress, "packages: the next system", || {
+            build_upgrade_repository(dir, suite, dpkg_statuses)
+        })
+    })?;
+    Ok(dir.join(PUBLIC_DIR))
+}
+
+/// Downloads what a full upgrade installs on each machine, and indexes and signs it in `dir`.
+fn build_upgrade_repository(dir: &Path, suite: DebianSuite, dpkg_statuses: &[&str]) -> Result<()> {
+    let work = dir.join("work");
+    let debian_root = dir.join(PUBLIC_DIR).join("debian");
+    let pool = debian_root.join("pool");
+    fs::create_dir_all(&pool).map_err(LabError::io(&pool))?;
+
+    let status_file = work.join("status");
+    let config = debian::write_private_apt_config(&work, &status_file, suite)?;
+    fs::write(&status_file, "").map_err(LabError::io(&status_file))?;
+    run_apt(&config, &["-qq", "update"], 300)?;
+    for status in dpkg_statuses {
+        fs::write(&status_file, status).map_err(LabError::io(&status_file))?;
+        run_apt(&config, &["-qq", "-y", "--download-only", "full-upgrade"], 900)?;
+    }
+
+    move_packages_to_pool(&work.join("cache/archives"), &pool)?;
+    index_and_sign(dir, &debian_root, suite, &[(MAIN_COMPONENT, "pool")])?;
+    fs::remove_dir_all(&work).map_err(LabError::io(&work))
+}
+
+/// Runs apt-get with the private configuration `config`.
+fn run_apt(config: &Path, args: &[&str], timeout_secs: u64) -> Result<HostCommandOutput> {
+    HostCommand::new("apt-get")
+        .env("APT_CONFIG", config)
+        .args(args)
+        .timeout(Duration::from_secs(timeout_secs))
+        .run()
+}
+
 /// Downloads the package sets with the dependencies that the image lacks, adds the second MooseFS
 /// release, and indexes and signs the result in `dir`.
 fn build_repository(
@@ -122,19 +171,12 @@ fn build_repository(
     fs::create_dir_all(&pool).map_err(LabError::io(&pool))?;
 
     let config = debian::write_private_apt_config(&work, &image.dpkg_status, suite)?;
-    let apt = |args: &[&str], seconds| {
-        HostCommand::new("apt-get")
-            .env("APT_CONFIG", &config)
-            .args(args)
-            .timeout(Duration::from_secs(seconds))
-            .run()
-    };
-    run_with_progress(progress, "packages: lists", || apt(&["-qq", "update"], 300))?;
+    run_with_progress(progress, "packages: lists", || run_apt(&config, &["-qq", "update"], 300))?;
     run_with_progress(progress, "packages: download", || {
         sets.lines().try_for_each(|set| {
             let mut args = vec!["-qq", "-y", "--download-only", "--reinstall", "install"];
             args.extend(set.split_whitespace());
-            apt(&args, 900).map(drop)
+            run_apt(&config, &args, 900).map(drop)
         })
     })?;
     run_with_progress(progress, "packages: signed index", || {

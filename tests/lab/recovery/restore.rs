@@ -423,7 +423,7 @@ pub fn verify_files(w: &LabWorld, set: &str) {
 }
 
 /// Runs `backup-meta` and returns the directory of the new backup.
-fn create_backup(w: &LabWorld) -> PathBuf {
+pub fn create_backup(w: &LabWorld) -> PathBuf {
     let to = w.state_dir().join("backups-made").display().to_string();
     let report = w
         .mfsctl(&["backup-meta", "--to", &to, "--format", "json"], RESTORE_TIMEOUT_SECS)
