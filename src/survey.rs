@@ -105,7 +105,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         .into_iter()
         .any(|role| node.has_role(role))
         || layout::high_availability::is_witness(cluster, node)
-        || cluster.stores_backups(node)
+        || cluster.runs_jobs(node)
     {
         probes.push(node_program::node_program_probe());
     }

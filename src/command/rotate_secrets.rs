@@ -94,7 +94,10 @@ impl SecretGroup {
         match self {
             Self::Auth => cluster.names_with_role(NodeRole::Chunkserver),
             Self::Witnesses => cluster.ha.witnesses.iter().cloned().collect(),
-            Self::Exports | Self::Tenants => cluster.names_with_role(NodeRole::Client),
+            Self::Exports | Self::Tenants => {
+                let mounting = cluster.nodes.iter().filter(|n| cluster.needs_client_package(n));
+                mounting.map(|node| node.name.clone()).collect()
+            }
             Self::Drbd | Self::Keepalived => BTreeSet::new(),
         }
     }

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::ClusterReport;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
+use crate::inventory::layout::scheduler::COPY_MOUNT;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::step::moosefs::client::is_mount_served;
 use crate::step::{ClusterState, facts_of};
@@ -115,6 +116,8 @@ pub fn compare_client_mounts(
     // mfsctl's temporary admin mount leaves a session behind if it could not unmount cleanly. That
     // session belongs to no client and expires by itself.
     sessions.retain(|s| s.connections > 0 || s.mount_point != ADMIN_MOUNT);
+    // The mount of a copy job is no client either, and the job reports its own problems.
+    sessions.retain(|s| s.mount_point != COPY_MOUNT);
 
     let mut statuses = Vec::new();
     for view in report.with_role(NodeRole::Client) {

@@ -77,10 +77,18 @@ impl UpgradePart {
     /// Every master has the metalogger's package. If the master is not a metalogger, that package
     /// is upgraded with the masters. Otherwise it waits for its own part, because replacing it
     /// before the switchover would leave the metalogger without a copy of the metadata.
-    fn packages_on(self, node: &Node) -> impl Iterator<Item = &'static str> {
+    ///
+    /// A server that copies snapshots gets the client's package with its last part. A running copy
+    /// keeps the old mfsmount.
+    fn packages_on(self, cluster: &Cluster, node: &Node) -> impl Iterator<Item = &'static str> {
         let unused_metalogger = (self == Self::Masters && !node.has_role(NodeRole::Metalogger))
             .then_some(step::METALOGGER_PACKAGES[0]);
-        self.packages().iter().copied().chain(unused_metalogger)
+
+        let last_part = Self::ALL.into_iter().rfind(|part| node.has_role(part.role()));
+        let includes_client =
+            self != Self::Clients && last_part == Some(self) && cluster.copies_snapshots(node);
+        let client = includes_client.then_some(step::CLIENT_PACKAGES[0]);
+        self.packages().iter().copied().chain(unused_metalogger).chain(client)
     }
 
     /// Returns `version` in the form that this host's packages use, including its distribution's
@@ -166,6 +174,7 @@ fn available_versions(releases: &ReleaseFacts, part: UpgradePart) -> impl Iterat
 /// Returns the part's packages that the node has in another version than `version`, under the names
 /// that they have in that version.
 pub fn packages_to_install(
+    cluster: &Cluster,
     node: &Node,
     releases: &ReleaseFacts,
     part: UpgradePart,
@@ -175,7 +184,7 @@ pub fn packages_to_install(
     let has_other_version =
         |name: &&str| releases.installed.get(*name).is_some_and(|v| v != version);
     let names = part
-        .packages_on(node)
+        .packages_on(cluster, node)
         .filter(has_other_version)
         .map(|name| releases.package_name_in(name, version));
     let mut names: Vec<String> =
@@ -873,6 +882,7 @@ mod tests {
         let left = |fixture: &mut UpgradeFixture, node: &str| {
             let version = fixture.version.clone();
             packages_to_install(
+                &cluster,
                 cluster.node(node).unwrap(),
                 fixture.releases_mut(node),
                 UpgradePart::Chunkservers,
@@ -903,19 +913,35 @@ mod tests {
 
     #[test]
     fn the_metalogger_of_a_master_keeps_its_copy_until_the_switchover() {
-        let mut master = StepFixture::new().cluster.node("node1").unwrap().clone();
+        let cluster = StepFixture::new().cluster;
+        let mut master = cluster.node("node1").unwrap().clone();
         let of = node_releases(&["moosefs-master", "moosefs-metalogger"], "3.0.117-1", &[]);
         master.roles.insert(NodeRole::Metalogger);
         assert_eq!(
-            packages_to_install(&master, &of, UpgradePart::Masters, "3.0.118-1"),
+            packages_to_install(&cluster, &master, &of, UpgradePart::Masters, "3.0.118-1"),
             ["moosefs-master"]
         );
         master.roles.remove(&NodeRole::Metalogger);
         assert_eq!(
-            packages_to_install(&master, &of, UpgradePart::Masters, "3.0.118-1"),
+            packages_to_install(&cluster, &master, &of, UpgradePart::Masters, "3.0.118-1"),
             ["moosefs-master", "moosefs-metalogger"],
             "no other part has this node"
         );
+    }
+
+    #[test]
+    fn only_a_server_that_copies_snapshots_gets_the_new_client() {
+        let cluster = crate::step::testing::reference_cluster_with_jobs(
+            "{snapshots: [{path: /a, schedule: daily, keep: 1, after: upload}]}",
+        );
+        let releases = node_releases(&["moosefs-chunkserver", "moosefs-client"], "3.0.117-1", &[]);
+        let packages_of = |name| {
+            let node = cluster.node(name).unwrap();
+            packages_to_install(&cluster, node, &releases, UpgradePart::Chunkservers, "3.0.118-1")
+        };
+
+        assert_eq!(packages_of("node3"), ["moosefs-chunkserver", "moosefs-client"]);
+        assert_eq!(packages_of("node4"), ["moosefs-chunkserver"]);
     }
 
     #[test]

@@ -143,6 +143,15 @@ pub fn find_snapshot_exports(
     }
 }
 
+/// Returns an export through which the node at `address` can read every snapshot. One without a
+/// password is preferred.
+pub fn find_copy_export(exports: &[ExportRule], address: Ipv4Addr) -> Option<&ExportRule> {
+    let is_suitable = |export: &&ExportRule| {
+        export.path == "/" && export.rights().root && network_contains(&export.network, address)
+    };
+    exports.iter().filter(is_suitable).min_by_key(|export| export.password.is_some())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,24 @@
 //! Derives from the inventory which jobs run where. Start with [`Cluster::scheduled_jobs`].
 
-use jobs::{BackupTask, Job, JobRunner, JobTask, Schedule};
+use jobs::{BackupTask, CopyTask, Job, JobRunner, JobTask, Schedule};
 use moosefs::metadata::sha256_hex;
 
-use super::model::{BackupSchedule, Cluster, DEFAULT_JOBS_PORT, Node, NodeRole};
+use super::model::{BackupSchedule, Cluster, DEFAULT_JOBS_PORT, Node, NodeRole, SnapshotSchedule};
+
+impl SnapshotSchedule {
+    pub fn snapshot_job_name(&self) -> String {
+        format!("snapshot-{}", self.job_id())
+    }
+
+    pub fn copy_job_name(&self) -> String {
+        format!("copy-{}", self.job_id())
+    }
+
+    /// Returns a digest of the path, which may have characters that the name of a unit cannot have.
+    fn job_id(&self) -> String {
+        format!("{:.8}", sha256_hex(self.path.as_bytes()))
+    }
+}
 
 impl Cluster {
     /// Returns the jobs of all nodes.
@@ -48,14 +63,26 @@ impl Cluster {
             );
         }
 
-        for snapshot in self.jobs.iter().flat_map(|jobs| &jobs.snapshots) {
-            // A path may have characters that the name of a unit cannot have.
-            let name = format!("snapshot-{:.8}", sha256_hex(snapshot.path.as_bytes()));
+        for snapshot in self.snapshot_schedules() {
             add(
-                &name,
+                &snapshot.snapshot_job_name(),
                 snapshot.schedule,
                 JobRunner::ActiveMaster,
                 JobTask::Snapshot { path: snapshot.path.clone(), keep: snapshot.keep },
+            );
+        }
+
+        for snapshot in self.snapshot_schedules() {
+            let Some(node) = snapshot.after_node.clone() else { continue };
+            let task = CopyTask {
+                path: snapshot.path.clone(),
+                snapshot_job: snapshot.snapshot_job_name(),
+            };
+            add(
+                &snapshot.copy_job_name(),
+                snapshot.schedule,
+                JobRunner::Node(node),
+                JobTask::Copy(task),
             );
         }
 
@@ -73,6 +100,21 @@ impl Cluster {
         self.backup_schedule().is_some_and(|backup| backup.nodes.contains(&node.name))
     }
 
+    /// Returns the snapshot schedules whose `after` command runs on the node `name`.
+    pub fn snapshots_copied_by(&self, name: &str) -> impl Iterator<Item = &SnapshotSchedule> {
+        self.snapshot_schedules()
+            .filter(move |schedule| schedule.after_node.as_deref() == Some(name))
+    }
+
+    pub fn copies_snapshots(&self, node: &Node) -> bool {
+        self.snapshots_copied_by(&node.name).next().is_some()
+    }
+
+    /// Returns whether `node` needs mfsmount: for its own mounts, or to copy snapshots.
+    pub fn needs_client_package(&self, node: &Node) -> bool {
+        node.has_role(NodeRole::Client) || self.copies_snapshots(node)
+    }
+
     /// Returns whether `node` keeps a copy of the inventory, as the masters and backup nodes do.
     pub fn stores_inventory_copy(&self, node: &Node) -> bool {
         node.has_role(NodeRole::Master) || self.stores_backups(node)
@@ -82,6 +124,7 @@ impl Cluster {
     /// data.
     pub fn runs_jobs(&self, node: &Node) -> bool {
         self.stores_backups(node)
+            || self.copies_snapshots(node)
             || (node.has_role(NodeRole::Master)
                 && !(self.notify.is_empty() && self.scheduled_jobs().is_empty()))
     }

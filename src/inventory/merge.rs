@@ -7,6 +7,7 @@ use super::diagnostic::{Located, SourcePosition};
 use super::document::InventoryDocument;
 use super::model::{
     CLIENT_PORT, ChunkDisk, ClientMount, ExportRule, NodeRole, RawInstance, RawNode, SettingsLayer,
+    SnapshotSchedule,
 };
 
 /// A node with all inherited settings, and with the positions that the checks need.
@@ -204,4 +205,21 @@ pub fn effective_backup_nodes(doc: &InventoryDocument, nodes: &[MergedNode<'_>])
     let (masters, others): (Vec<_>, Vec<_>) =
         servers.partition(|node| node.has_role(NodeRole::Master));
     masters.iter().chain(others.iter().take(2)).map(|node| node.name().to_owned()).collect()
+}
+
+/// Returns the node that runs a snapshot schedule's `after` command, or `None` if it has none. The
+/// default is the first server that is no master, or else a client, or else a master.
+pub fn effective_copy_node<'a, 'doc>(
+    snapshot: &SnapshotSchedule,
+    nodes: &'a [MergedNode<'doc>],
+) -> Option<&'a MergedNode<'doc>> {
+    snapshot.after.as_ref()?;
+    if let Some(written) = &snapshot.written_after_node {
+        return nodes.iter().find(|node| node.name() == written.value);
+    }
+
+    nodes.iter().min_by_key(|node| {
+        let is_server = node.roles.iter().any(|role| *role != NodeRole::Client);
+        (node.has_role(NodeRole::Master), !is_server)
+    })
 }

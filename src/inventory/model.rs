@@ -278,9 +278,14 @@ impl Cluster {
         all.extend(self.notify.secrets());
         all.extend(self.vip.command.as_ref().map(|command| command.run.clone()));
         all.extend(self.jobs.as_ref().and_then(|jobs| jobs.backup.as_ref()?.after.clone()));
+        all.extend(self.snapshot_schedules().filter_map(|snapshot| snapshot.after.clone()));
         all.extend(self.repositories.secrets());
         all.retain(|s| !s.expose().is_empty());
         all
+    }
+
+    pub fn snapshot_schedules(&self) -> impl Iterator<Item = &SnapshotSchedule> {
+        self.jobs.iter().flat_map(|jobs| &jobs.snapshots)
     }
 
     /// Returns the master's `DATA_PATH`, such as `/data/drbd/mfs`.

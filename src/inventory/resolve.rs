@@ -35,6 +35,10 @@ pub fn resolve_cluster(
     if let Some(backup) = jobs.as_mut().and_then(|jobs| jobs.backup.as_mut()) {
         backup.nodes = merge::effective_backup_nodes(doc, &merged);
     }
+    for snapshot in jobs.iter_mut().flat_map(|jobs| &mut jobs.snapshots) {
+        snapshot.after_node =
+            merge::effective_copy_node(snapshot, &merged).map(|node| node.name().to_owned());
+    }
 
     let mut cluster = Cluster {
         name: doc.name.clone(),

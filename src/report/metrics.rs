@@ -647,9 +647,7 @@ fn write_job_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
         let samples = statuses.iter().map(|status| {
             let mut labels = vec![("name", status.job.name.as_str())];
             labels.extend(status.job.fixed_node().map(|node| ("node", node)));
-            if let jobs::JobTask::Snapshot { path, .. } = &status.job.task {
-                labels.push(("path", path));
-            }
+            labels.extend(status.job.directory().map(|path| ("path", path)));
             (labels, value(status))
         });
         writer.write_gauge(name, help, samples);

@@ -8,7 +8,7 @@ use crate::failover::{
 use crate::harness::{KERNEL_ENV_VAR, LabWorld};
 use crate::monitoring::{alerts, degraded_states, doctor, doctor_slow, logs_and_metrics, remedies};
 use crate::operations::{
-    chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, instances,
+    chunk_mounts, chunkservers, cluster_commands, copy_jobs, file_commands, files, grow, instances,
     job_commands, reboot, returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
 use crate::platforms::{
@@ -19,7 +19,7 @@ use crate::provisioning::{
     convert, guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
     source_build,
 };
-use crate::recovery::{backup, only_copy, restore, site_power_cut, volume};
+use crate::recovery::{backup, lost_site, only_copy, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
 use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade, system_upgrade};
 use crate::{LabScenario, chaos};
@@ -234,6 +234,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("many-files", inventory!("chaos"), &[many_files::SCENARIOS]).timed(),
     // Recovery
     ScenarioGroup::new("backup", SMALL, &[backup::SCENARIOS]),
+    ScenarioGroup::new("lost-site", inventory!("file-backup"), &[lost_site::SCENARIOS]),
     ScenarioGroup::new("restore-rehearsal", SMALL, &[restore::SETUP, restore::REHEARSAL_SCENARIOS])
         .timed(),
     ScenarioGroup::new("restore", SMALL, &[restore::SETUP]).isolated(restore::SCENARIOS),
@@ -306,6 +307,16 @@ pub const GROUPS: &[ScenarioGroup] = &[
         .variant("trixie"),
     ScenarioGroup::new("secret-rotation", inventory!("secrets"), &[secrets::SCENARIOS]).timed(),
     ScenarioGroup::new("scheduled-jobs", inventory!("jobs"), &[scheduled_jobs::SCENARIOS]).timed(),
+    ScenarioGroup::new(
+        "copy-interruptions",
+        SMALL,
+        &[START, copy_jobs::SETUP, copy_jobs::INTERRUPTION_SCENARIOS],
+    ),
+    ScenarioGroup::new(
+        "copy-failures",
+        SMALL,
+        &[START, copy_jobs::SETUP, copy_jobs::FAILURE_SCENARIOS],
+    ),
     // Monitoring
     ScenarioGroup::new("alerts", inventory!("alerts"), &[alerts::SCENARIOS]),
     ScenarioGroup::new("doctor", inventory!("doctor"), &[doctor::SCENARIOS]),

@@ -3,6 +3,7 @@
 pub mod chunk_mounts;
 pub mod chunkservers;
 pub mod cluster_commands;
+pub mod copy_jobs;
 pub mod file_commands;
 pub mod files;
 pub mod grow;

@@ -38,6 +38,20 @@ pub struct JobsConfig {
     /// The password for a connection from the virtual IP, if it differs from `export_password`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vip_export_password: Option<String>,
+    /// The commands of this node's copy jobs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy_commands: Vec<CopyCommand>,
+    /// The password of the export through which this node reads the snapshots that it copies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy_export_password: Option<String>,
+}
+
+/// The shell command of a copy job. It is not part of the job, which the masters know too.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CopyCommand {
+    /// The name of the job.
+    pub job: String,
+    pub command_secret: String,
 }
 
 impl JobsConfig {
@@ -106,7 +120,17 @@ pub enum JobTask {
         path: String,
         keep: Retention,
     },
+    Copy(CopyTask),
     Heartbeat,
+}
+
+/// Runs the operator's command on the newest snapshot of a directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyTask {
+    /// The directory in the file system.
+    pub path: String,
+    /// The name of the job that makes its snapshots.
+    pub snapshot_job: String,
 }
 
 /// Where backups are stored, and for how long.
@@ -135,7 +159,16 @@ impl Job {
             JobTask::TestRestore(_) => "test restore".to_owned(),
             JobTask::Verify { .. } => "DRBD verification".to_owned(),
             JobTask::Snapshot { path, .. } => format!("snapshot of {path}"),
+            JobTask::Copy(task) => format!("copy of {}", task.path),
             JobTask::Heartbeat => "heartbeat".to_owned(),
+        }
+    }
+
+    /// Returns the directory in the file system that the job snapshots or copies.
+    pub fn directory(&self) -> Option<&str> {
+        match &self.task {
+            JobTask::Snapshot { path, .. } | JobTask::Copy(CopyTask { path, .. }) => Some(path),
+            _ => None,
         }
     }
 }

@@ -7,6 +7,7 @@
 mod alert_tracker;
 pub mod calendar;
 mod config;
+mod copy;
 mod pause;
 pub mod problems;
 mod record;
@@ -15,9 +16,11 @@ mod schedule;
 mod state;
 
 pub use alert_tracker::{AlertTracker, HealthNotification, HealthObservation};
-pub use config::{BackupTask, ClusterMember, Job, JobRunner, JobTask, JobsConfig};
+pub use config::{
+    BackupTask, ClusterMember, CopyCommand, CopyTask, Job, JobRunner, JobTask, JobsConfig,
+};
 pub use pause::ExpiryPause;
-pub use record::{CLOCK_TOLERANCE_SECONDS, JobRecord, JobResult};
+pub use record::{CLOCK_TOLERANCE_SECONDS, JobRecord, JobResult, RunningCopy};
 pub use retention::{CopyTime, Retention};
 pub use schedule::{DEFAULT_MINUTE, DEFAULT_TIME, DEFAULT_WEEKDAY, Schedule};
 pub use state::JobsState;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::calendar::DAY;
 use crate::config::{Job, JobTask};
 use crate::pause::ExpiryPause;
-use crate::record::JobRecord;
+use crate::record::{JobRecord, RunningCopy};
 
 /// The subject of problems that concern the whole cluster instead of one node.
 pub const CLUSTER: &str = "cluster";
@@ -206,22 +206,50 @@ pub fn check_job(job: &Job, record: &JobRecord, now: i64) -> Option<DataHealthPr
     let problem = |kind: ProblemKind, predicate: String| {
         kind.for_item(&job.name, format!("the {} {predicate}", job.description()))
     };
-    if let Some(error) = record.error.as_ref().filter(|_| record.failures >= MIN_REPORTED_FAILURES)
+    let last_success = record.last_success.as_ref();
+    let age = now.saturating_sub(last_success.map_or(record.scheduled_since, |result| result.time));
+    let running_copy = record.confirmed_copy(now);
+
+    // The second failure of a copy may be days away.
+    let is_retry_slow =
+        running_copy.is_some_and(|copy| now.saturating_sub(copy.started_at) > MIN_LATENESS_SECONDS);
+    if let Some(error) = &record.error
+        && (record.failures >= MIN_REPORTED_FAILURES || is_retry_slow)
     {
-        return Some(problem(failed, format!("has failed: {error}")));
+        let history = match (&job.task, last_success) {
+            (JobTask::Copy(_), Some(_)) => format!("(last success {} ago) ", format_hours(age)),
+            (JobTask::Copy(_), None) => "(no success yet) ".to_owned(),
+            _ => String::new(),
+        };
+        return Some(problem(failed, format!("{history}has failed: {error}")));
     }
 
-    let age = now.saturating_sub(
-        record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time),
-    );
+    // A copy may take longer than its period, and is expected to take as long as the last one.
+    let expected_ms = running_copy.and(last_success).map_or(0, |result| result.duration_ms);
+    let lateness = age.saturating_sub_unsigned(expected_ms / 1000);
     let period = job.schedule.period();
-    let is_late = age > period + (period / 4).max(MIN_LATENESS_SECONDS);
+    let is_late = lateness > period + (period / 4).max(MIN_LATENESS_SECONDS);
+
     is_late.then(|| {
-        problem(
-            overdue,
-            format!("({}) has not succeeded for {:.1} hours", job.schedule, age as f64 / 3600.0),
-        )
+        let mut text = format!("({}) has not succeeded for {}", job.schedule, format_hours(age));
+        text.extend(record.running_copy.as_ref().map(|copy| describe_running_copy(copy, now)));
+        problem(overdue, text)
     })
+}
+
+/// Describes what an overdue copy is doing, as a clause that begins with a semicolon.
+fn describe_running_copy(copy: &RunningCopy, now: i64) -> String {
+    let since = |time| format_hours(now.saturating_sub(time));
+    if copy.is_confirmed(now) {
+        format!("; the current run has taken {}", since(copy.started_at))
+    } else {
+        let silence = since(copy.confirmed_at);
+        format!("; its node has not reported for {silence}, and {} is kept for it", copy.snapshot)
+    }
+}
+
+fn format_hours(seconds: i64) -> String {
+    format!("{:.1} hours", seconds as f64 / 3600.0)
 }
 
 /// Reports that a job's retention does not work as configured, because the disk is full or copies

@@ -102,7 +102,7 @@ pub enum Nodes {
     Chunkservers,
     Clients,
     Witnesses,
-    /// Masters with jobs or alerts, and the nodes that store backups.
+    /// Masters with jobs or alerts, and the nodes that store backups or copy snapshots.
     WithJobs,
 }
 

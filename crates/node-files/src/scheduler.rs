@@ -17,6 +17,10 @@ declare_files! {
     STATE_UNIT_FILE = "/etc/systemd/system/mfs-jobs-state@.service", WithJobs, Text, WithHa;
     /// The results of the jobs in `state.json`, and their locks.
     RUN_DIR = "/run/mfs-jobs", WithJobs, Tree, WithHa;
+    /// Where a copy job mounts the file system. Only that job sees the mount.
+    COPY_MOUNT = "/run/mfs-jobs/mnt", WithJobs, Special, WithHa;
+    /// Where the command of a copy job sees its snapshot, below the path of the original directory.
+    COPY_ROOT = "/run/mfs-jobs/snapshot", WithJobs, Special, WithHa;
     /// The copy of `state.json` that survives a reboot, and the jobs' working files.
     VAR_DIR = "/var/lib/mfs-jobs", WithJobs, Tree, WithHa;
 }

@@ -145,6 +145,7 @@ fn describe_result(result: &JobResult) -> String {
         format::format_ms_as_seconds(result.duration_ms)
     )];
     parts.extend(result.path.clone());
+    parts.extend(result.was_empty.then(|| "empty, so the command did not run".to_owned()));
     parts.extend(result.differing_kib.map(|kib| format!("{kib} KiB differ")));
     parts.join(": ")
 }

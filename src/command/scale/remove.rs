@@ -16,7 +16,7 @@ use super::{ScaleRequest, find_requested_node, print_scale_result, unregister};
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::{self, HostResults};
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::health::preflight::CheckResult;
 use crate::health::preflight::removal::{self, DrainProgress, RemovalContext};
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -85,9 +85,22 @@ pub fn remove_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> 
     }
 }
 
+/// Refuses if the removal of `node` would end the copies of a directory.
+fn ensure_copies_no_snapshots(cluster: &Cluster, node: &Node) -> Result<()> {
+    let Some(snapshot) = cluster.snapshots_copied_by(&node.name).next() else { return Ok(()) };
+    Err(Error::refused(format!("the snapshots of {} are copied by {}", snapshot.path, node.name))
+        .hint(
+            "name another node in `after_node` under `jobs.snapshots`, and run `mfsctl provision`",
+        ))
+}
+
 impl<'a> NodeRemoval<'a> {
     fn new(cluster: &'a Cluster, request: &'a ScaleRequest<'a>) -> Result<Self> {
         let node = find_requested_node(cluster, request)?;
+        if request.disk.is_none() {
+            ensure_copies_no_snapshots(cluster, node)?;
+        }
+
         let playbook = playbook::load_embedded_playbook("leave")?;
         Ok(Self {
             cluster,

@@ -120,7 +120,7 @@ fn unknown_tenant_error(cluster: &Cluster, name: &str) -> Error {
 
 /// Refuses if a scheduled job takes snapshots within the tenant's directory.
 fn ensure_no_scheduled_snapshots(cluster: &Cluster, tenant: &Tenant) -> Result<()> {
-    let mut snapshots = cluster.jobs.iter().flat_map(|jobs| &jobs.snapshots);
+    let mut snapshots = cluster.snapshot_schedules();
     if let Some(snapshot) = snapshots.find(|snapshot| tenant.contains_directory(&snapshot.path)) {
         return Err(Error::refused(format!("snapshots of {} are scheduled", snapshot.path)).hint(
             "remove that entry from `jobs.snapshots` in the inventory, and run `mfsctl provision`",

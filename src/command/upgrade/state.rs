@@ -203,7 +203,7 @@ impl UpgradeState {
                 continue;
             };
 
-            let packages = upgrade::packages_to_install(node, releases, part, &version);
+            let packages = upgrade::packages_to_install(cluster, node, releases, part, &version);
             let stale = match part.runs_installed_version(node, releases) {
                 Some(current) => !current,
                 None => matches!(part, UpgradePart::Metaloggers | UpgradePart::Chunkservers),

@@ -12,6 +12,8 @@ for c in $(grep -lsx mfsmount /proc/[0-9]*/comm); do
   m=${title#*(mounted on: }
   [ "$m" != "$title" ] || continue
   m=${m%)*}
+  # Only the copy job itself sees its mount.
+  [ "$m" != /run/mfs-jobs/mnt ] || continue
   echo "== mount $m"
   echo "pid: ${d#/proc/}"
   grep -hs '^wchar' "$d/io"

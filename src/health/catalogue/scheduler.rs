@@ -10,13 +10,14 @@ super::entries! {
         "Check that the node is up and reaches the master, and that the masters reach its \
          `jobs.port`. `mfsctl logs NODE --unit jobs` shows why a backup was postponed.";
     JOB_FAILED: Warning "job-failed",
-        "a scheduled check, snapshot or heartbeat has failed twice in a row",
-        "A backup may be unusable, a snapshot is missing, or damage stays unnoticed.",
+        "a scheduled check, snapshot, copy or heartbeat keeps failing",
+        "A backup may be unusable, a snapshot is missing, the copy of the files is becoming \
+         outdated, or damage stays unnoticed.",
         "Fix the reported cause; `mfsctl logs --unit jobs` has the details. The job is retried \
          within an hour.";
-    JOB_OVERDUE: Warning "job-overdue", "a scheduled check, snapshot or heartbeat is overdue",
+    JOB_OVERDUE: Warning "job-overdue", "a scheduled check, snapshot, copy or heartbeat is overdue",
         "Jobs wait while no master serves, or mfsctl changes the cluster. The test restore and the \
-         verification also need the standby.",
+         verification also need the standby. A copy may be slow, or its node may be unreachable.",
         "`mfsctl logs --unit jobs` shows why the job was postponed.";
     BACKUP_DISK_FULL: Warning "backup-disk-full",
         "old backups were removed early, because their disk is full",

@@ -139,12 +139,13 @@ pub(super) fn check_chunkservers_reconnected(
     )
 }
 
-/// Checks that every client session that was connected before is connected again.
+/// Checks that every client session that was connected before is connected again. That of a copy
+/// job does not count, because it ends with the copy.
 pub(super) fn check_sessions_reconnected(before: &CheckContext, now: &CheckContext) -> CheckResult {
     let connected = |context: &CheckContext| -> Vec<(u32, String)> {
         let all = context.master_report().map(|t| t.sessions.as_slice()).unwrap_or_default();
         all.iter()
-            .filter(|s| s.connections > 0)
+            .filter(|s| s.connections > 0 && s.mount_point != node_files::scheduler::COPY_MOUNT)
             .map(|s| (s.id, format!("{} on {}", s.mount_point, context.report.name_of(s.address))))
             .collect()
     };

@@ -62,6 +62,14 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
         findings.add_with_fix(&scheduler::JOBS_STOPPED, &first.name, message, expected, fix);
     }
 
+    for node in report.nodes.iter().filter(|node| node.removed) {
+        for snapshot in report.inventory.snapshots_copied_by(&node.name) {
+            let message = format!("the node was removed, so {} is not copied", snapshot.path);
+            let fix = "name another node in `after_node`, and run `mfsctl provision`";
+            findings.add_with_fix(&scheduler::JOBS_STOPPED, &node.name, message, expected, fix);
+        }
+    }
+
     for JobStatus { job, record } in report.job_statuses() {
         let Some(record) = record else { continue };
         let now = report.observed_at;
@@ -171,6 +179,18 @@ mod tests {
     #[test]
     fn the_removal_of_the_last_backup_node_is_reported() {
         let mut report = report_with_backup(0, 0);
+        report.node_mut("node3").removed = true;
+        assert!(finding_ids(&report).contains(&"jobs-stopped"));
+    }
+
+    #[test]
+    fn a_removed_node_that_should_copy_snapshots_is_reported() {
+        let inventory = reference_cluster_with_jobs(
+            "{external_backups: true, snapshots: [{path: /a, schedule: daily, keep: 1, after: up}]}",
+        );
+        let mut report = ClusterReport { inventory, ..healthy_report() };
+        assert_eq!(finding_ids(&report), [""; 0]);
+
         report.node_mut("node3").removed = true;
         assert!(finding_ids(&report).contains(&"jobs-stopped"));
     }

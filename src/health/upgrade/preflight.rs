@@ -95,7 +95,8 @@ impl<'a> UpgradeContext<'a> {
         let has_only_new_version = self.reachable_nodes().any(|(node, releases)| {
             self.is_interrupted_chunkserver(&node.name)
                 && self.part.runs_installed_version(node, releases) != Some(false)
-                && packages_to_install(node, releases, self.part, self.version).is_empty()
+                && packages_to_install(self.cluster, node, releases, self.part, self.version)
+                    .is_empty()
         });
 
         is_disconnected || has_only_new_version
@@ -185,7 +186,7 @@ fn check_packages_offered(context: &UpgradeContext) -> CheckResult {
             return Some(format!("{}: {} is not installed", n.name, context.part.main_package()));
         }
         let version = context.part.package_version_on_host(releases, context.version);
-        let package = packages_to_install(n, releases, context.part, version)
+        let package = packages_to_install(context.cluster, n, releases, context.part, version)
             .into_iter()
             .find(|p| !releases.is_available(p, version))?;
         let offers = releases
@@ -244,10 +245,11 @@ fn master_with_older_os<'a>(context: &UpgradeContext<'a>) -> Option<&'a str> {
 /// Checks that the package manager holds back none of the packages to be upgraded.
 fn check_packages_not_held(context: &UpgradeContext) -> CheckResult {
     let held = |(n, releases): (&Node, &ReleaseFacts)| {
-        let held: Vec<String> = packages_to_install(n, releases, context.part, context.version)
-            .into_iter()
-            .filter(|p| releases.held.contains(p))
-            .collect();
+        let held: Vec<String> =
+            packages_to_install(context.cluster, n, releases, context.part, context.version)
+                .into_iter()
+                .filter(|p| releases.held.contains(p))
+                .collect();
         (!held.is_empty()).then(|| format!("{}: {}", n.name, held.join(", ")))
     };
     let fix = "release them: `apt-mark unhold PACKAGE`, or `dnf versionlock delete PACKAGE` (`yum` \
@@ -268,7 +270,9 @@ fn check_disk_space(context: &UpgradeContext) -> CheckResult {
     let full = |(n, releases): (&Node, &ReleaseFacts)| {
         let system = &step::facts_of(context.state, &n.name)?.system;
         let free = system.free_root.min(system.free_var);
-        let needs = !packages_to_install(n, releases, context.part, context.version).is_empty();
+        let needs =
+            !packages_to_install(context.cluster, n, releases, context.part, context.version)
+                .is_empty();
         (needs && free < MIN_FREE_BYTES).then(|| format!("{} has {} MiB", n.name, free >> 20))
     };
     let faults = context.reachable_nodes().filter_map(full).collect();

@@ -458,8 +458,11 @@ pub fn check_ports(
     diagnostics: &mut DiagnosticCollector,
 ) {
     let witnesses: HashSet<&str> = witnesses.iter().map(String::as_str).collect();
-    let backup_nodes: HashSet<String> =
-        merge::effective_backup_nodes(doc, nodes).into_iter().collect();
+    let snapshots = doc.jobs.iter().flat_map(|jobs| &jobs.snapshots);
+    let copy_nodes = snapshots.filter_map(|snapshot| merge::effective_copy_node(snapshot, nodes));
+    let mut job_nodes: HashSet<String> = copy_nodes.map(|node| node.name().to_owned()).collect();
+    job_nodes.extend(merge::effective_backup_nodes(doc, nodes));
+
     for node in nodes {
         let mut used: Vec<(u16, String, SourcePosition)> = Vec::new();
         // If `ssh.host` is set, the SSH port may belong to a port forwarder.
@@ -526,7 +529,7 @@ pub fn check_ports(
         if let Some(jobs) = doc
             .jobs
             .as_ref()
-            .filter(|_| node.has_role(NodeRole::Master) || backup_nodes.contains(node.name()))
+            .filter(|_| node.has_role(NodeRole::Master) || job_nodes.contains(node.name()))
         {
             take(jobs.port, "jobs", doc.jobs_at, diagnostics);
         }

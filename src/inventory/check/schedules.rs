@@ -7,7 +7,7 @@ use super::NodesByName;
 use super::nodes::check_node_references;
 use crate::inventory::diagnostic::DiagnosticCollector;
 use crate::inventory::document::InventoryDocument;
-use crate::inventory::export::find_snapshot_exports;
+use crate::inventory::export::{find_copy_export, find_snapshot_exports};
 use crate::inventory::merge::{self, MergedNode};
 use crate::inventory::model::{BackupSchedule, NodeRole, SnapshotSchedule, relative_path};
 
@@ -63,6 +63,7 @@ pub fn check_schedules(
         check_save_frequency(doc, diagnostics);
     }
     check_snapshots(doc, &jobs.snapshots, nodes, diagnostics);
+    check_copy_nodes(doc, &jobs.snapshots, nodes, names, diagnostics);
 }
 
 fn check_backup_directory(
@@ -151,6 +152,34 @@ fn check_snapshots(
     }
 }
 
+/// Checks that the node of each `after` command exists, and may read the snapshots.
+fn check_copy_nodes(
+    doc: &InventoryDocument,
+    snapshots: &[SnapshotSchedule],
+    nodes: &[MergedNode<'_>],
+    names: &NodesByName<'_>,
+    diagnostics: &mut DiagnosticCollector,
+) {
+    let exports = merge::effective_exports(doc);
+    for snapshot in snapshots {
+        let written = snapshot.written_after_node.as_slice();
+        check_node_references(written, "after_node", names, diagnostics);
+
+        let Some(node) = merge::effective_copy_node(snapshot, nodes) else { continue };
+        let Some(address) = node.written.address.as_ref().map(|at| at.value) else { continue };
+        if find_copy_export(&exports, address).is_none() {
+            diagnostics.error(
+                snapshot.at,
+                format!("no export allows node {:?} to read the snapshots for `after`", node.name()),
+                format!(
+                    "add the export `{{network: {address}, path: /, options: [ro, maproot=0]}}`, or \
+                     name another node in `after_node`"
+                ),
+            );
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::inventory::model::Cluster;
@@ -204,6 +233,18 @@ mod tests {
     }
 
     #[test]
+    fn snapshots_are_copied_by_the_first_other_server_or_the_named_node() {
+        let copy_job = |keys: &str| {
+            let jobs = format!("{{snapshots: [{{path: /a, schedule: daily, keep: 2{keys}}}]}}");
+            parse(&jobs).unwrap().scheduled_jobs().get(1).map(jobs::Job::key)
+        };
+
+        assert_eq!(copy_job(""), None);
+        assert_eq!(copy_job(", after: upload").unwrap(), "copy-6a50dc85@c");
+        assert_eq!(copy_job(", after: upload, after_node: k").unwrap(), "copy-6a50dc85@k");
+    }
+
+    #[test]
     fn separate_exports_may_admit_the_masters_and_the_virtual_ip() {
         let with_exports = |networks: &[&str]| {
             let exports = networks.iter().map(|network| {
@@ -240,6 +281,19 @@ mod tests {
             ("{backup: hourly, port: 9422}", "used twice"),
             (&format!("{{snapshots: [{}]}}", snapshot("path: /")), "such as /projects"),
             (&format!("{{snapshots: [{}]}}", snapshot("tenant: other")), "no tenant"),
+            (&format!("{{snapshots: [{}]}}", snapshot("path: /a, after_node: c")), "no command"),
+            (
+                &format!("{{snapshots: [{}]}}", snapshot("path: /a, after: up, after_node: d")),
+                "unknown node",
+            ),
+            (
+                &format!(
+                    "{{snapshots: [{}]}}\n\
+                     exports: [{{network: 10.0.0.1-10.0.0.2, path: /, options: [rw, maproot=0]}}]",
+                    snapshot("path: /a, after: up")
+                ),
+                "{network: 10.0.0.3, path: /, options: [ro, maproot=0]}",
+            ),
             (
                 &format!(
                     "{{snapshots: [{}, {}]}}",

@@ -109,7 +109,7 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
             None,
         );
     }
-    if node.has_role(NodeRole::Client) {
+    if cluster.needs_client_package(node) {
         add("client", &[], &["mfsmount"], None);
     }
     sources

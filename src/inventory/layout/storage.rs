@@ -57,7 +57,7 @@ pub fn surveyed_packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     if node.has_role(NodeRole::Chunkserver) {
         names.extend(["moosefs-chunkserver", "lvm2", "xfsprogs", "e2fsprogs"]);
     }
-    if node.has_role(NodeRole::Client) {
+    if cluster.needs_client_package(node) {
         names.extend(["moosefs-client", "fuse", "fuse3"]);
     }
     if node.has_role(NodeRole::Master)

@@ -61,6 +61,12 @@ pub struct SnapshotSchedule {
     pub path: String,
     pub schedule: Schedule,
     pub keep: Retention,
+    /// A shell command that copies each new snapshot. It may contain credentials.
+    pub after: Option<Secret>,
+    /// The node that runs `after`. `None` without that command, and until the inventory is resolved.
+    pub after_node: Option<String>,
+    #[serde(skip)]
+    pub written_after_node: Option<Located<String>>,
 }
 
 impl JobSchedules {
@@ -204,7 +210,37 @@ impl SnapshotSchedule {
         let keep = f
             .required_key("keep", "which snapshots are kept, e.g. {daily: 7}")
             .retention(schedule.unwrap_or(Schedule::WEEKLY));
-        Some(Self { at: f.at, path: path.or(tenant_directory)?, schedule: schedule?, keep: keep? })
+
+        let after = f
+            .key(
+                "after",
+                "shell command that copies each new snapshot, which it sees read-only in the \
+                 directory MFS_SNAPSHOT",
+            )
+            .shell_command();
+        let written_after_node = f
+            .key(
+                "after_node",
+                "node that runs `after`; default: the first server that is no master",
+            )
+            .located_text(rule::validate_node_name);
+        if written_after_node.is_some() && f.get("after").is_none() {
+            f.reader.error(
+                f.position_of("after_node"),
+                "`after_node` has no command to run",
+                "add `after: COMMAND`, or remove the key",
+            );
+        }
+
+        Some(Self {
+            at: f.at,
+            path: path.or(tenant_directory)?,
+            schedule: schedule?,
+            keep: keep?,
+            after,
+            after_node: None,
+            written_after_node,
+        })
     }
 }
 

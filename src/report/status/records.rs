@@ -131,6 +131,7 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
             test_restore.max(scheduled(|task| matches!(task, JobTask::TestRestore(_)))),
         ),
         ("verification", scheduled(|task| matches!(task, JobTask::Verify { .. }))),
+        ("file copy", oldest_copy_time(&records.jobs)),
         ("drill", manual(passed_drill.map(|last| &last.time))),
     ];
 
@@ -141,15 +142,23 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
     (!parts.is_empty()).then(|| parts.join(" · "))
 }
 
-/// Returns a line for each kind of scheduled job, with its newest result. Jobs that fail or are
-/// overdue appear as findings.
+/// Returns the last success of the copy job that has gone longest without one. Returns `None` until
+/// all have succeeded, and ignores those that had nothing to copy.
+fn oldest_copy_time(jobs: &[JobStatus]) -> Option<i64> {
+    let copies = jobs.iter().filter(|status| matches!(status.job.task, JobTask::Copy(_)));
+    let results: Option<Vec<_>> = copies.map(JobStatus::last_success).collect();
+    results?.into_iter().filter(|result| !result.was_empty).map(|result| result.time).min()
+}
+
+/// Returns a line for each kind of scheduled job with its newest result, and one for each copy job.
+/// Jobs that fail or are overdue appear as findings.
 fn describe_scheduled_jobs(jobs: &[JobStatus], now: i64) -> Vec<(&'static str, String)> {
     let label = |status: &JobStatus| match status.job.task {
         JobTask::Backup(_) => Some("Last backup: "),
         JobTask::TestRestore(_) => Some("Last test restore: "),
         JobTask::Verify { .. } => Some("Last verification: "),
         JobTask::Snapshot { .. } => Some("Last snapshot: "),
-        JobTask::BackupCheck(_) | JobTask::Heartbeat => None,
+        JobTask::Copy(_) | JobTask::BackupCheck(_) | JobTask::Heartbeat => None,
     };
     let describe_group = |group: &[JobStatus]| {
         let newest =
@@ -164,7 +173,23 @@ fn describe_scheduled_jobs(jobs: &[JobStatus], now: i64) -> Vec<(&'static str, S
     };
     jobs.chunk_by(|first, second| label(first) == label(second))
         .filter_map(describe_group)
+        .chain(jobs.iter().filter_map(|status| describe_copy(status, now)))
         .collect()
+}
+
+/// Returns the line of a copy job, or `None` for any other job.
+fn describe_copy(status: &JobStatus, now: i64) -> Option<(&'static str, String)> {
+    let JobTask::Copy(task) = &status.job.task else { return None };
+    let mut text = status.last_success().map_or_else(
+        || format!("none yet of {}", task.path),
+        |result| describe_job_result(result, now),
+    );
+
+    if let Some(copy) = status.record.as_ref().and_then(|record| record.confirmed_copy(now)) {
+        let age = format_time_ago(now, copy.started_at).unwrap_or_else(|| "just now".to_owned());
+        text += &format!("; the current run started {age}");
+    }
+    Some(("Last file copy: ", sanitize_line(&format!("{text} ({})", status.job.schedule))))
 }
 
 fn describe_job_result(result: &JobResult, now: i64) -> String {
@@ -177,6 +202,7 @@ fn describe_job_result(result: &JobResult, now: i64) -> String {
         if kib == 0 { "no differences".to_owned() } else { format!("{kib} KiB differed") }
     }));
     parts.extend(result.path.clone());
+    parts.extend(result.was_empty.then(|| "which was empty".to_owned()));
     parts.join(", ")
 }
 

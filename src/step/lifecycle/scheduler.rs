@@ -1,12 +1,12 @@
 //! Installs the scheduled jobs on the nodes that have any, and removes them from all others. The
 //! entry point is [`STEPS`].
 
-use jobs::{ClusterMember, JobsConfig};
+use jobs::{ClusterMember, CopyCommand, JobsConfig};
 use serde_json::json;
 
 use crate::fact::HostFacts;
 use crate::fact::ha_agent::master_client_port;
-use crate::inventory::export::find_snapshot_exports;
+use crate::inventory::export::{find_copy_export, find_snapshot_exports};
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::layout::moosefs::port_for_metaloggers;
 use crate::inventory::layout::scheduler as layout;
@@ -97,9 +97,14 @@ fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     let config = build_config(view);
     let mut config_file =
         ManagedFile::new(layout::CONFIG_FILE, format!("{:#}\n", json!(config))).with_mode(0o600);
-    let secrets =
-        [&config.after_backup_secret, &config.export_password, &config.vip_export_password];
-    for secret in secrets.into_iter().flatten() {
+    let secrets = [
+        &config.after_backup_secret,
+        &config.export_password,
+        &config.vip_export_password,
+        &config.copy_export_password,
+    ];
+    let commands = config.copy_commands.iter().map(|command| &command.command_secret);
+    for secret in secrets.into_iter().flatten().chain(commands) {
         config_file = config_file.with_secret(&Secret::new(json!(secret).to_string()));
     }
 
@@ -138,7 +143,7 @@ fn build_config(view: &StepView) -> JobsConfig {
     let is_master = view.node.has_role(NodeRole::Master);
     let removed_nodes = if is_master { find_removed_nodes(view) } else { Vec::new() };
     let is_monitored = |node: &Node| {
-        node.roles.iter().any(|role| *role != NodeRole::Client) || cluster.stores_backups(node)
+        node.roles.iter().any(|role| *role != NodeRole::Client) || cluster.runs_jobs(node)
     };
     let is_needed = |node: &&Node| {
         node.has_role(NodeRole::Master)
@@ -175,6 +180,16 @@ fn build_config(view: &StepView) -> JobsConfig {
             .filter(|_| makes_snapshots)
             .map_or([None, None], |exports| exports.map(|export| expose(&export.password)));
 
+    let copy_commands = cluster.snapshots_copied_by(&view.node.name).filter_map(|snapshot| {
+        Some(CopyCommand {
+            job: snapshot.copy_job_name(),
+            command_secret: expose(&snapshot.after)?,
+        })
+    });
+    let copy_export = cluster
+        .copies_snapshots(view.node)
+        .then(|| find_copy_export(&cluster.exports, view.node.address));
+
     let backup = cluster.backup_schedule().filter(|_| cluster.stores_backups(view.node));
     JobsConfig {
         comment: "Written by mfsctl. Change the inventory and run `mfsctl provision`.".to_owned(),
@@ -192,6 +207,8 @@ fn build_config(view: &StepView) -> JobsConfig {
         vip_export_password: vip_export_password
             .filter(|password| Some(password) != export_password.as_ref()),
         export_password,
+        copy_commands: copy_commands.collect(),
+        copy_export_password: copy_export.flatten().and_then(|export| expose(&export.password)),
     }
 }
 
@@ -293,6 +310,22 @@ mod tests {
             .map(|node| build_config(&world.view(node)))
             .map(|config| (config.jobs.len(), config.after_backup_secret));
         assert_eq!(summary, [(4, None), (2, Some("upload \"the key\"".to_owned()))]);
+    }
+
+    #[test]
+    fn only_the_copying_node_gets_the_command_under_the_key_of_a_secret() {
+        let world = StepFixture::for_cluster(reference_cluster_with_jobs(
+            "{snapshots: [{path: /a, schedule: daily, keep: 1, after: 'upload \"old\" hunter2', \
+             after_node: node6}]}",
+        ));
+
+        let on_master = build_config(&world.view("node1"));
+        assert!(on_master.copy_commands.is_empty());
+        assert!(on_master.members.iter().any(|member| member.name == "node6"));
+
+        // Only its key can hide a command that is no longer in the inventory.
+        let installed = format!("{:#}", json!(build_config(&world.view("node6"))));
+        assert!(installed.contains(r#""command_secret": "upload \"old\" hunter2""#), "{installed}");
     }
 
     #[test]

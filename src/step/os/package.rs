@@ -409,7 +409,7 @@ pub fn required_packages(view: &StepView) -> Vec<String> {
         }
     }
 
-    if node.has_role(NodeRole::Client) {
+    if view.cluster.needs_client_package(node) {
         names.insert("moosefs-client");
         names.extend(fuse_package(view));
     }

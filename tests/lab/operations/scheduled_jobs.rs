@@ -298,12 +298,12 @@ fn read_state(w: &LabWorld, node: &str) -> JobsState {
     serde_json::from_str(&w.sh(node, "cat /var/lib/mfs-jobs/state.json")).unwrap()
 }
 
-fn read_record(w: &LabWorld, node: &str, key: &str) -> JobRecord {
+pub fn read_record(w: &LabWorld, node: &str, key: &str) -> JobRecord {
     read_state(w, node).records.remove(key).unwrap()
 }
 
 #[track_caller]
-fn wait_for(description: &str, timeout_secs: u64, condition: impl Fn() -> bool) {
+pub fn wait_for(description: &str, timeout_secs: u64, condition: impl Fn() -> bool) {
     let begin = Instant::now();
     while !condition() {
         assert!(

@@ -104,8 +104,23 @@ pub fn run_cancellable(
 /// The program cannot be started.
 pub fn run_while(
     command: &mut Command,
-    mut should_continue: impl FnMut() -> bool,
+    should_continue: impl FnMut() -> bool,
 ) -> io::Result<ProgramOutcome> {
+    let mut captured = Vec::new();
+    let status = stream_while(command, |output| captured.extend(output), should_continue)?;
+    Ok(ProgramOutcome { status, output: String::from_utf8_lossy(&captured).trim().to_owned() })
+}
+
+/// Like [`run_while`], but passes the output to `on_output` as it arrives. Returns the exit status,
+/// or `None` if the caller gave up on the program.
+///
+/// # Errors
+/// The program cannot be started.
+pub fn stream_while(
+    command: &mut Command,
+    mut on_output: impl FnMut(&[u8]),
+    mut should_continue: impl FnMut() -> bool,
+) -> io::Result<Option<ExitStatus>> {
     let (mut reader, writer) = io::pipe()?;
     fcntl_setfl(&reader, OFlags::NONBLOCK)?;
     command
@@ -119,15 +134,16 @@ pub fn run_while(
     // exit.
     let command = std::mem::replace(command, Command::new(command.get_program()));
     let Some(mut child) = spawn_while(command, &mut should_continue)? else {
-        return Ok(ProgramOutcome { status: None, output: String::new() });
+        return Ok(None);
     };
 
-    let mut captured = Vec::new();
     let mut terminated_at = None::<Instant>;
     let mut delay = Duration::from_micros(250);
     let status = loop {
         let status = child.try_wait()?;
-        let closed = read_available_output(&mut reader, &mut captured);
+        let mut output = Vec::new();
+        let closed = read_available_output(&mut reader, &mut output);
+        on_output(&output);
         if status.is_some() {
             break status.filter(|status| terminated_at.is_none() || status.success());
         }
@@ -151,7 +167,7 @@ pub fn run_while(
             let _ = poll(&mut [PollFd::new(&reader, PollFlags::IN)], Some(&EXIT_POLL_INTERVAL));
         }
     };
-    Ok(ProgramOutcome { status, output: String::from_utf8_lossy(&captured).trim().to_owned() })
+    Ok(status)
 }
 
 /// Starts a program in another thread, because that blocks while the disk with the program hangs.

@@ -7,10 +7,14 @@
 mod backup_disk;
 mod backup_expiry;
 mod backups;
+mod command_log;
 mod context;
+mod copy;
+mod credentials;
 mod data_health;
 mod exchange;
 mod parallel;
+mod snapshot_view;
 mod snapshots;
 mod test_restore;
 mod verify;
@@ -19,8 +23,8 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
-use context::{JobContext, JobError, utc_offset};
-use jobs::{ExpiryPause, Job, JobResult, JobTask};
+use context::{JobContext, JobError, unit_of, utc_offset};
+use jobs::{ExpiryPause, Job, JobRecord, JobResult, JobTask, JobsState};
 use rustix::fs::Mode;
 
 use crate::command_line::split_subcommand;
@@ -119,14 +123,7 @@ fn run_tick(context: &JobContext) -> Result<(), JobError> {
         state.register_jobs(&context.config.jobs, now);
         state.clone()
     })?;
-    let is_due = |job: &&Job| {
-        state.records[&job.key()].is_due(job.schedule.latest_due_time(now, utc_offset(now)), now)
-    };
-    let units: Vec<String> = context
-        .own_jobs()
-        .filter(is_due)
-        .map(|job| format!("mfs-job@{}.service", job.name))
-        .collect();
+    let units = find_due_units(context, state.clone(), now);
 
     // Starting a unit that is already running has no effect.
     if !units.is_empty()
@@ -142,6 +139,23 @@ fn run_tick(context: &JobContext) -> Result<(), JobError> {
         data_health::check_and_alert(context, &state)?;
     }
     Ok(())
+}
+
+/// Returns the units of this node's jobs that should start now.
+fn find_due_units(context: &JobContext, mut state: JobsState, now: i64) -> Vec<String> {
+    // Only the masters have the records of the snapshot jobs.
+    if !context.config.is_master() && !context.config.copy_commands.is_empty() {
+        exchange::fetch_master_states(context).into_iter().for_each(|other| state.merge(other));
+    }
+
+    let is_due = |job: &&Job| match &job.task {
+        JobTask::Copy(task) => state.is_copy_due(job, task, now),
+        _ => {
+            let scheduled_at = job.schedule.latest_due_time(now, utc_offset(now));
+            state.records[&job.key()].is_due(scheduled_at, now)
+        }
+    };
+    context.own_jobs().filter(is_due).map(unit_of).collect()
 }
 
 /// Stores the operator's pause or its end. Fails if a later change contradicts it.
@@ -166,6 +180,10 @@ fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
             "this node does not run such a job in its current role: see `mfs-jobs list`".to_owned(),
         )
     })?;
+    if matches!(job.task, JobTask::Copy(_)) && !context.is_scheduled_run()? {
+        return copy::run_in_unit(context, job);
+    }
+
     let lock =
         files::acquire_lock_file(&context.run_dir.join(format!("job-{name}.lock")), Duration::ZERO);
     let _lock = lock.ok_or_else(|| JobError::Postponed("it is already running".to_owned()))?;
@@ -180,7 +198,19 @@ fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
         JobResult { time: unix_time(), node: context.config.node.clone(), duration_ms, ..result }
     });
 
-    context.update_record(job, |record| match &outcome {
+    context.update_record(job, |record| record_outcome(record, &outcome))?;
+
+    let result = outcome?;
+    let path = result.path.as_ref().map(|path| format!(": {path}")).unwrap_or_default();
+    if job.task != JobTask::Heartbeat {
+        log_message(&format!("the {} has succeeded{path}", job.description()));
+    }
+    Ok(result)
+}
+
+fn record_outcome(record: &mut JobRecord, outcome: &Result<JobResult, JobError>) {
+    record.running_copy = None;
+    match outcome {
         Ok(result) => {
             record.last_success = Some(result.clone());
             record.attempts = 0;
@@ -194,14 +224,7 @@ fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
             record.failures = record.failures.saturating_add(1);
             record.last_attempt_at = unix_time();
         }
-    })?;
-
-    let result = outcome?;
-    let path = result.path.as_ref().map(|path| format!(": {path}")).unwrap_or_default();
-    if job.task != JobTask::Heartbeat {
-        log_message(&format!("the {} has succeeded{path}", job.description()));
     }
-    Ok(result)
 }
 
 fn run_task(context: &JobContext, job: &Job) -> Result<JobResult, JobError> {
@@ -215,6 +238,7 @@ fn run_task(context: &JobContext, job: &Job) -> Result<JobResult, JobError> {
         JobTask::Snapshot { path, keep } => {
             snapshots::make_snapshot(context, job, Path::new(path), *keep)
         }
+        JobTask::Copy(task) => copy::copy_newest_snapshot(context, job, task),
         JobTask::Heartbeat => {
             context.query_serving_master()?;
             crate::tools::alerts::send_heartbeat(&context.run_dir.join("heartbeat"))

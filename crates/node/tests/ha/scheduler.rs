@@ -1,6 +1,7 @@
 //! Tests `mfs-jobs`. Start with [`configure_jobs`], which prepares a sandbox for it.
 
 mod backups;
+mod copy;
 mod data_health;
 mod snapshots;
 mod verify;
@@ -52,6 +53,8 @@ fn configure_jobs(
         after_backup_secret: None,
         export_password: None,
         vip_export_password: None,
+        copy_commands: Vec::new(),
+        copy_export_password: None,
     };
 
     edit(&mut config);

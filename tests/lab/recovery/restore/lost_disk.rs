@@ -136,8 +136,10 @@ pub fn replace_machine(w: &LabWorld, node: &str) {
     };
 
     let before = key();
-    for file in ["host-key", "disk1.img"] {
-        fs::remove_file(dir.join(file)).unwrap();
+    fs::remove_file(dir.join("host-key")).unwrap();
+    // Only masters and chunkservers have a second disk.
+    if fs::exists(dir.join("disk1.img")).unwrap() {
+        fs::remove_file(dir.join("disk1.img")).unwrap();
     }
 
     w.lab().boot(node).unwrap();

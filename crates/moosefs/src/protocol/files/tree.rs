@@ -423,11 +423,33 @@ impl FileSystemSession<'_> {
         directory: Inode,
         name: &[u8],
     ) -> Result<(), FilesError> {
+        self.create_snapshot_in_mode(source, directory, name, 0)
+    }
+
+    /// Works like [`Self::create_snapshot`], which makes a separate file of each hard link, but
+    /// keeps the links. Needs MooseFS 3.0.90.
+    pub fn create_snapshot_with_hard_links(
+        &mut self,
+        source: Inode,
+        directory: Inode,
+        name: &[u8],
+    ) -> Result<(), FilesError> {
+        const PRESERVE_HARD_LINKS: u8 = 0x08;
+        self.create_snapshot_in_mode(source, directory, name, PRESERVE_HARD_LINKS)
+    }
+
+    fn create_snapshot_in_mode(
+        &mut self,
+        source: Inode,
+        directory: Inode,
+        name: &[u8],
+        mode: u8,
+    ) -> Result<(), FilesError> {
         self.ensure_enabled(DisableFlag::SNAPSHOT)?;
         if self.lookup_child(directory, name).is_ok() {
             return Err(FilesError::Status(MasterStatus::EEXIST));
         }
-        self.send_snapshot_request(source.0, directory, name, 0)?;
+        self.send_snapshot_request(source.0, directory, name, mode)?;
         if VERSIONS_WITHOUT_SNAPSHOT_EATTR.contains(&self.version()) {
             let created = self.lookup_child(directory, name)?.inode;
             // Clearing and setting the attribute gives the whole tree one change time, so that any

@@ -179,6 +179,11 @@ impl JobContext {
     }
 }
 
+/// Returns the name of the systemd unit in which the timer runs `job`.
+pub fn unit_of(job: &Job) -> String {
+    format!("mfs-job@{}.service", job.name)
+}
+
 /// Opens a connection on which each read and write has the given timeout.
 pub fn connect(address: Ipv4Addr, port: u16, timeout: Duration) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&(address, port).into(), CONNECT_TIMEOUT)

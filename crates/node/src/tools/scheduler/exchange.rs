@@ -37,10 +37,24 @@ fn has_jobs(config: &JobsConfig, member: &ClusterMember) -> bool {
 /// Returns the states of the other members with jobs that answer. The jobs of a node that stays
 /// silent become overdue.
 pub fn fetch_states(config: &JobsConfig) -> Vec<JobsState> {
+    fetch_states_of(config, |member| has_jobs(config, member))
+}
+
+/// Returns the states of the masters that answer, including that of this node if it is one.
+pub fn fetch_master_states(context: &JobContext) -> Vec<JobsState> {
+    let mut states = fetch_states_of(&context.config, |member| member.is_master);
+    states.extend(context.config.is_master().then(|| context.read_state()));
+    states
+}
+
+fn fetch_states_of(
+    config: &JobsConfig,
+    is_wanted: impl Fn(&ClusterMember) -> bool,
+) -> Vec<JobsState> {
     let others: Vec<&ClusterMember> = config
         .members
         .iter()
-        .filter(|member| member.name != config.node && has_jobs(config, member))
+        .filter(|member| member.name != config.node && is_wanted(member))
         .collect();
     let states = map_in_parallel(&others, |member| {
         let stream = connect(member.address, config.state_port, TIMEOUT).ok()?;

@@ -13,7 +13,7 @@ use moosefs::protocol::ReleaseVersion;
 use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, MasterStatus, SessionKind};
 
 use super::context::{JobContext, JobError, failed_at, utc_offset};
-use super::exchange::query_is_expiry_paused;
+use super::exchange::fetch_states;
 use crate::data::warm;
 use crate::host::files;
 use crate::host::machine::unix_time;
@@ -22,6 +22,8 @@ use crate::host::machine::unix_time;
 /// `mfsctl snapshot list` shows both kinds.
 const SNAPSHOT_DIRECTORY: &str = ".snapshots";
 const TIME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
+/// The length of the time at the end of a snapshot's name.
+const TIME_BYTES: usize = "2026-11-24-192000Z".len();
 /// The master serves nobody while it makes a snapshot. With twice this many inodes, that may last
 /// long enough to cause a failover.
 const MAX_INODES: u32 = 5_000_000;
@@ -30,7 +32,7 @@ const MEMORY_BYTES_PER_INODE: u64 = 400;
 const OLDEST_SAFE_VERSION: ReleaseVersion = ReleaseVersion::new(3, 0, 103);
 
 /// Makes a snapshot of `path`. A scheduled run also removes those that the retention does not keep,
-/// unless expiry is paused.
+/// unless expiry is paused or they are being copied.
 pub fn make_snapshot(
     context: &JobContext,
     job: &Job,
@@ -49,8 +51,11 @@ pub fn make_snapshot(
             "scheduled snapshots need MooseFS {OLDEST_SAFE_VERSION} or later"
         )));
     }
-    // This precedes the session, which the master would close during a long wait for another node.
-    query_is_expiry_paused(context)?;
+
+    // This master may have been down when a pause or a copy began. It asks before it opens the
+    // session, which mfsmaster would close during a long wait for another node.
+    let other_states = fetch_states(&context.config);
+    context.update_state(|state| other_states.into_iter().for_each(|other| state.merge(other)))?;
 
     let stream = context.connect_to_master(context.config.client_port)?;
     let password = context.config.export_password_for(stream.local_addr()?.ip());
@@ -64,7 +69,7 @@ pub fn make_snapshot(
         if context.is_scheduled_run()? {
             series.create_and_prune(job, keep)
         } else {
-            series.create_manual()
+            series.create_manual(job)
         }
     });
     session.close();
@@ -73,12 +78,39 @@ pub fn make_snapshot(
     Ok(JobResult { path: Some(path.display().to_string()), ..JobResult::default() })
 }
 
+/// Who has started the run that made a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SnapshotOrigin {
+    Schedule,
+    Operator,
+}
+
+impl SnapshotOrigin {
+    /// Returns the origin of `snapshot`, or `None` if it is not the path of a job's snapshot of the
+    /// directory `source`.
+    pub fn of(snapshot: &Path, source: &Path) -> Option<Self> {
+        let name =
+            snapshot.strip_prefix(source.with_file_name(SNAPSHOT_DIRECTORY)).ok()?.to_str()?;
+        [Self::Schedule, Self::Operator].into_iter().find(|origin| {
+            name.strip_prefix(&origin.name_prefix(source)).and_then(parse_time).is_some()
+        })
+    }
+
+    /// Returns what precedes the time in the name of a snapshot of `source`.
+    fn name_prefix(self, source: &Path) -> String {
+        let word = match self {
+            Self::Schedule => "auto",
+            Self::Operator => "kept",
+        };
+        format!("{}-{word}-", source.file_name().unwrap_or_default().display())
+    }
+}
+
 /// The snapshots of one directory.
 struct SnapshotSeries<'a, 'session> {
     context: &'a JobContext,
     session: &'a mut FileSystemSession<'session>,
     source_path: &'a Path,
-    source_name: String,
     source: Inode,
     directory_path: PathBuf,
     directory: Inode,
@@ -94,25 +126,26 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
             .lookup_path(source_path.as_os_str().as_bytes())
             .map_err(failed_at(source_path))?
             .inode;
-        let source_name = source_path.file_name().unwrap_or_default().display().to_string();
 
         let directory_path = source_path.with_file_name(SNAPSHOT_DIRECTORY);
         let directory = open_snapshot_directory(session, backup::parent_directory(source_path))
             .map_err(failed_at(&directory_path))?;
-        Ok(Self { context, session, source_path, source_name, source, directory_path, directory })
+        Ok(Self { context, session, source_path, source, directory_path, directory })
     }
 
     /// Makes a snapshot with a name that the retention ignores, and returns that name.
-    fn create_manual(&mut self) -> Result<String, JobError> {
-        let name = format!("{}-kept-{}Z", self.source_name, format_time(unix_time()));
-        self.create(&name).map(|()| name)
+    fn create_manual(&mut self, job: &Job) -> Result<String, JobError> {
+        let prefix = SnapshotOrigin::Operator.name_prefix(self.source_path);
+        let name = format!("{prefix}{}Z", format_time(unix_time()));
+        self.create(&name)?;
+        self.record_newest(job, &name).map(|()| name)
     }
 
     /// Makes a snapshot unless there is one for the latest scheduled time, applies the retention,
     /// and returns the snapshot's name.
     fn create_and_prune(&mut self, job: &Job, keep: Retention) -> Result<String, JobError> {
         let now = unix_time();
-        let prefix = format!("{}-auto-", self.source_name);
+        let prefix = SnapshotOrigin::Schedule.name_prefix(self.source_path);
         let (future, mut past): (Vec<_>, Vec<_>) = self
             .list(&prefix)?
             .into_iter()
@@ -135,11 +168,33 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
             }
         };
 
+        // Its copy must not depend on the success of the pruning.
+        let created = created.and_then(|name| self.record_newest(job, &name).map(|()| name));
+
         // Pruning also follows a failure, so that a shorter retention frees a quota.
         let pruned = self.prune(&past, keep);
         let name = created?;
         self.context.update_record(job, |record| record.future_copies = future.len())?;
         pruned.map(|()| name)
+    }
+
+    /// Tells the copy job that `name` is the newest snapshot. A retry that has only found its
+    /// snapshot leaves a later one of the operator in place.
+    fn record_newest(&self, job: &Job, name: &str) -> Result<(), JobError> {
+        let time_of = |path: &str| parse_time(path.get(path.len().checked_sub(TIME_BYTES)?..)?);
+        let path = self.path_of(name);
+        let later_times = time_of(&path).map_or(0, |time| time.utc) + 1..=unix_time();
+
+        self.context.update_record(job, |record| {
+            let recorded_time = record.newest_snapshot.as_deref().and_then(time_of);
+            if !recorded_time.is_some_and(|time| later_times.contains(&time.utc)) {
+                record.newest_snapshot = Some(path);
+            }
+        })
+    }
+
+    fn path_of(&self, name: &str) -> String {
+        self.directory_path.join(name).display().to_string()
     }
 
     /// Returns the scheduled snapshots with their times, the oldest first.
@@ -160,12 +215,12 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
             self.session.query_stats(self.source).map_err(failed_at(self.source_path))?.inodes,
         )?;
         self.session
-            .create_snapshot(self.source, self.directory, name.as_bytes())
+            .create_snapshot_with_hard_links(self.source, self.directory, name.as_bytes())
             .map_err(failed_at(&self.directory_path))
     }
 
     /// Removes those of `snapshots` that the retention does not keep. Each may take seconds, so a
-    /// pause takes effect between two.
+    /// pause or the start of a copy takes effect between two.
     fn prune(&mut self, snapshots: &[(String, CopyTime)], keep: Retention) -> Result<(), JobError> {
         let kept =
             keep.select(&snapshots.iter().map(|(name, time)| (name, *time)).collect::<Vec<_>>());
@@ -173,8 +228,12 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
 
         let mut result = Ok(());
         for name in expired {
-            if self.context.read_state().pause.is_paused() {
+            let state = self.context.read_state();
+            if state.pause.is_paused() {
                 break;
+            }
+            if state.is_being_copied(&self.context.config.jobs, &self.path_of(name)) {
+                continue;
             }
             if let Err(error) = self.session.remove_snapshot(self.directory, name.as_bytes()) {
                 let advice = "if it was changed or protected, rename it or delete it yourself";
