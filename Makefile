@@ -3,7 +3,7 @@ SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
 MFSCTL := target/debug/mfsctl
 PREFIX ?= /usr/local
 
-.PHONY: all setup build demo demo-down test test-lab test-arm64 chaos simulate lint bench install static-build dist generate release-check
+.PHONY: all setup build demo demo-down test test-lab test-arm64 test-hosts chaos simulate lint bench install static-build dist generate release-check
 
 all: build
 
@@ -30,6 +30,11 @@ test-lab: setup
 # The tests of the node program on ARM64, under emulation.
 test-arm64: setup
 	@scripts/test-arm64
+
+# Tests a platform on three or more disposable machines, and ERASES their spare disks:
+# HOSTS='a b c' VIP=ADDRESS. See docs/develop/test-hosts.md.
+test-hosts:
+	@scripts/test-hosts
 
 # Injects faults for hours, and writes a report to tests/lab/chaos/results. RUNS=10 repeats each
 # scenario, ONLY=a,b selects scenarios, and FAULTS=200 SEED=1 injects random faults instead. LOAD=16

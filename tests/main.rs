@@ -14,6 +14,7 @@ mod el;
 mod engine;
 mod files;
 mod hints;
+mod hosts_report;
 mod inventory_cli;
 mod inventory_diagnostics;
 mod inventory_examples;

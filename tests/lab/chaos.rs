@@ -16,6 +16,7 @@ pub mod memory_commit;
 pub mod network;
 pub mod operators;
 pub mod overload;
+pub mod remote_watch;
 pub mod report;
 pub mod runner;
 pub mod saved_runs;
@@ -97,7 +98,11 @@ fn assert_batch_loses_nothing(world: &LabWorld, load_writers: u64, faults: &[Fau
 }
 
 /// Works like [`assert_batch_loses_nothing`], with a runner that the caller has configured.
-pub fn assert_runner_loses_nothing(runner: &ChaosRunner, faults: &[FaultScenario]) {
+/// Returns the outcome of each fault.
+pub fn assert_runner_loses_nothing(
+    runner: &ChaosRunner,
+    faults: &[FaultScenario],
+) -> Vec<FaultOutcome> {
     let outcomes = runner.run_batch(faults);
     print_outcomes(&outcomes);
 
@@ -113,6 +118,7 @@ pub fn assert_runner_loses_nothing(runner: &ChaosRunner, faults: &[FaultScenario
         outcomes.len(),
         failures.join("\n")
     );
+    outcomes
 }
 
 /// The number of faults under one client load. Reading the data back takes as long as a fault.

@@ -12,7 +12,8 @@ use crate::operations::{
     job_commands, reboot, returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
 use crate::platforms::{
-    cgroup_v1, debian_11, lived_in, official_repository, routed_vip, selinux, servers, ubuntu_tools,
+    cgroup_v1, debian_11, lived_in, official_repository, routed_vip, selinux, servers, test_hosts,
+    ubuntu_tools,
 };
 use crate::provisioning::{
     adopt, adopt_drbd, adopt_managers, adopt_plain, bad_environment, cluster_removal, config_trial,
@@ -384,6 +385,20 @@ pub const GROUPS: &[ScenarioGroup] = &[
         .requires(KERNEL_ENV_VAR),
     // Platforms
     ScenarioGroup::new("lived-in-servers", inventory!("lived-in"), &[lived_in::SCENARIOS]),
+    ScenarioGroup::new(
+        "test-hosts",
+        inventory!("bare-servers"),
+        &[test_hosts::SETUP, test_hosts::REFUSAL_SCENARIOS, test_hosts::THREE_MACHINE_SCENARIOS],
+    )
+    .variant("bookworm")
+    .timed(),
+    ScenarioGroup::new(
+        "test-hosts-with-client",
+        inventory!("bare-servers"),
+        &[test_hosts::SETUP, test_hosts::FOUR_MACHINE_SCENARIOS],
+    )
+    .variant("trixie")
+    .timed(),
     ScenarioGroup::new("selinux", inventory!("servers"), &[selinux::SCENARIOS]),
     ScenarioGroup::new("bonds-and-updates", inventory!("servers"), &[servers::SCENARIOS]),
     ScenarioGroup::new("routed-vip", inventory!("servers"), &[routed_vip::SCENARIOS]),

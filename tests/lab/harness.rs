@@ -4,6 +4,8 @@
 pub mod cluster;
 mod declared_files;
 mod lab_cache;
+mod machines;
+pub mod remote_hosts;
 mod stock_servers;
 
 use std::fs;
@@ -13,11 +15,12 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use lab::{Lab, LabDirs};
+use remote_hosts::RemoteHosts;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Separates a login greeting from the output of the command.
@@ -82,6 +85,8 @@ pub struct LabWorld {
     /// The variant of the test's group, or an empty string.
     pub variant: &'static str,
     pub lab: Option<Lab>,
+    /// The machines of `make test-hosts`, which take the place of the lab.
+    pub remote_hosts: Option<Arc<RemoteHosts>>,
     dirs: LabDirs,
     dir: PathBuf,
     inventory_file: String,
@@ -190,6 +195,7 @@ impl LabWorld {
             name,
             variant: "",
             lab: None,
+            remote_hosts: None,
             dirs: LabDirs::from_env(),
             dir,
             inventory_file: source.display().to_string(),
@@ -215,6 +221,7 @@ impl LabWorld {
             name: name.to_owned(),
             variant: "",
             lab: Some(lab),
+            remote_hosts: None,
             dirs,
             dir,
             inventory_file: source,
@@ -272,9 +279,12 @@ impl LabWorld {
         thread::spawn(open).join().unwrap()
     }
 
-    /// Returns the value for `-i` that selects this lab.
+    /// Returns the value for `-i` that selects this cluster.
     pub fn inventory_arg(&self) -> String {
-        format!("lab:{}", self.name)
+        match self.remote_hosts {
+            Some(_) => self.inventory_file.clone(),
+            None => format!("lab:{}", self.name),
+        }
     }
 
     /// Returns the inventory file from which the lab was created.
@@ -374,12 +384,23 @@ impl LabWorld {
         args: &[&str],
         timeout_secs: u64,
     ) -> MfsctlRun {
-        wait_for_exit(self.spawn_mfsctl(inventory, args), Duration::from_secs(timeout_secs), args)
+        let child = self.spawn_mfsctl(inventory, args);
+        let run = wait_for_exit(child, Duration::from_secs(timeout_secs), args);
+        if self.remote_hosts.is_some() {
+            self.save_output(args, &run);
+        }
+        run
     }
 
     /// Starts mfsctl without waiting, for tests that interfere with it while it runs.
     pub fn spawn_mfsctl(&self, inventory: &str, args: &[&str]) -> Child {
-        spawn_with_home(Command::new(&self.program).args(["-i", inventory]).args(args), &self.dir)
+        let mut command = Command::new(&self.program);
+        command.args(["-i", inventory]).args(args);
+        match self.remote_hosts {
+            // The login needs the user's own SSH settings and agent.
+            Some(_) => spawn_piped(command.env("XDG_STATE_HOME", self.state_dir())),
+            None => spawn_with_home(&mut command, &self.dir),
+        }
     }
 
     /// Starts mfsctl like an operator inside the cluster's network, whose `~/.ssh/config` has the
@@ -398,6 +419,13 @@ impl LabWorld {
                 .args(args),
             home,
         )
+    }
+
+    /// Runs any program like an operator inside the cluster's network, whose `~/.ssh/config` has
+    /// the lab's key. Panics after the timeout.
+    pub fn run_in_lab_network(&self, home: &Path, argv: &[&str], timeout_secs: u64) -> MfsctlRun {
+        let child = spawn_with_home(self.lab_network_command(home, "").args(argv), home);
+        wait_for_exit(child, Duration::from_secs(timeout_secs), argv)
     }
 
     /// Runs a shell command on a pseudo-terminal inside the lab's network, and types `answers` (a
@@ -485,6 +513,10 @@ impl LabWorld {
     ) -> (i32, String) {
         let begin = Instant::now();
         let line = &format!("{DRBD_SHELL_FUNCTION}{line}");
+        if let Some(hosts) = &self.remote_hosts {
+            return hosts.run(node, line, input, timeout_secs);
+        }
+
         loop {
             let marked = format!("echo {OUTPUT_MARKER}; {line}");
             // On lived-in machines, root may have another shell and every login prints a greeting.
@@ -575,16 +607,17 @@ impl LabWorld {
     /// Prints each node's DRBD state, addresses, failed units and recent journal, to explain a
     /// failure. For a node that does not answer, it prints the end of the console log.
     pub fn print_node_diagnostics(&self) {
-        let Some(lab) = &self.lab else { return };
-        for node in lab.spec().nodes.iter().map(|n| n.name.clone()) {
+        for node in self.nodes() {
             // Each command of the test is a login, so sshd's lines would crowd out all others.
             let command = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl \
                            -b -n 2000 | grep -v '[ /]sshd' | tail -n 40";
-            let (code, text) = self.try_sh(&node, command, 30);
+            let (code, text) = self.try_sh(node, command, 30);
             eprintln!("---- {node} ({code})\n{text}");
 
-            if code != 0 {
-                let console = lab.console_log_path(&node).unwrap();
+            if code != 0
+                && let Some(lab) = &self.lab
+            {
+                let console = lab.console_log_path(node).unwrap();
                 let _ = Command::new("tail").args(["-n", "60"]).arg(console).status();
             }
         }
@@ -605,7 +638,7 @@ impl Drop for LabWorld {
     fn drop(&mut self) {
         let keeps_lab = std::env::var_os("MFSCTL_TEST_KEEP")
             .is_some_and(|which| which != "failed" || self.has_failed);
-        if !keeps_lab {
+        if !keeps_lab && self.remote_hosts.is_none() {
             if !self.is_attached {
                 self.destroy_lab();
             }
@@ -618,6 +651,11 @@ impl Drop for LabWorld {
 /// output piped.
 fn spawn_with_home(command: &mut Command, home: &Path) -> Child {
     command.env("HOME", home).env("XDG_STATE_HOME", home.join("state")).env_remove("SSH_AUTH_SOCK");
+    spawn_piped(command)
+}
+
+/// Starts a program without input, and with its output piped.
+fn spawn_piped(command: &mut Command) -> Child {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 

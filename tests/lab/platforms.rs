@@ -7,4 +7,5 @@ pub mod official_repository;
 pub mod routed_vip;
 pub mod selinux;
 pub mod servers;
+pub mod test_hosts;
 pub mod ubuntu_tools;

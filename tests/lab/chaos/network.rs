@@ -188,7 +188,7 @@ fn port_silent(runner: &ChaosRunner, roles: &RolesBeforeFault, seconds: u64) -> 
 
 /// Silences the last chunkserver, which is not a master in any layout.
 fn chunkserver_port_silent(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
-    let [.., chunkserver] = runner.layout.chunkservers;
+    let chunkserver = runner.layout.chunkservers.last().unwrap().as_str();
 
     expect_nothing_moves(runner, &roles.active, || {
         let returned_at = silence_ports(runner, &[chunkserver], Duration::from_secs(60))?;

@@ -5,9 +5,13 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use mfsctl::inventory::model::NodeRole;
+
 use super::client::{self, RecorderReport, RecorderRun};
+use super::remote_watch::follow_remote_masters;
 use super::timeline::{PairTimeline, RoleOverlaps, measure_overlaps};
 use crate::harness::LabWorld;
+use crate::harness::remote_hosts::RemoteHosts;
 
 pub const MASTERS: [&str; 2] = ["m1", "m2"];
 pub const WITNESSES: [&str; 3] = ["cs1", "cs2", "cs3"];
@@ -106,26 +110,50 @@ pub struct FaultOutcome {
 pub struct ClusterLayout {
     pub writer: &'static str,
     pub reader: &'static str,
-    pub chunkservers: [&'static str; 3],
-    pub vip: &'static str,
+    pub chunkservers: Vec<String>,
+    pub vip: String,
 }
 
 impl ClusterLayout {
-    const SEVEN_NODES: Self =
-        Self { writer: WRITER_NODE, reader: READER_NODE, chunkservers: WITNESSES, vip: VIP };
-    /// The layout of `three-machines.yaml`, which suits only faults that name no other node than
-    /// the masters.
-    const THREE_MACHINES: Self =
-        Self { writer: "cl", reader: "cl", chunkservers: ["m1", "m2", "cs"], vip: "172.16.24.47" };
-
     pub fn masters_are_chunkservers(&self) -> bool {
-        MASTERS.iter().all(|master| self.chunkservers.contains(master))
+        MASTERS.iter().all(|master| self.chunkservers.iter().any(|node| node == master))
     }
 
     fn of(world: &LabWorld) -> Self {
-        match world.lab().spec().node(WRITER_NODE) {
-            Some(_) => Self::SEVEN_NODES,
-            None => Self::THREE_MACHINES,
+        match &world.remote_hosts {
+            Some(hosts) => Self::of_remote_hosts(world, hosts),
+            None if world.nodes().contains(&WRITER_NODE) => Self::seven_nodes(),
+            None => Self::three_machines("172.16.24.47"),
+        }
+    }
+
+    fn of_remote_hosts(world: &LabWorld, hosts: &RemoteHosts) -> Self {
+        let cluster = world.load_cluster();
+        let is_chunkserver =
+            |node: &&str| cluster.nodes[hosts.position(node)].has_role(NodeRole::Chunkserver);
+        let chunkservers = hosts.nodes().into_iter().filter(is_chunkserver).map(str::to_owned);
+
+        let vip = cluster.vip.address.to_string();
+        Self { writer: "cl", reader: "cl", chunkservers: chunkservers.collect(), vip }
+    }
+
+    fn seven_nodes() -> Self {
+        Self {
+            writer: WRITER_NODE,
+            reader: READER_NODE,
+            chunkservers: WITNESSES.map(str::to_owned).into(),
+            vip: VIP.into(),
+        }
+    }
+
+    /// Returns the layout of `three-machines.yaml`, which suits only faults that name no other node
+    /// than the masters.
+    fn three_machines(vip: &str) -> Self {
+        Self {
+            writer: "cl",
+            reader: "cl",
+            chunkservers: ["m1", "m2", "cs"].map(str::to_owned).into(),
+            vip: vip.into(),
         }
     }
 }
@@ -149,13 +177,8 @@ impl<'a> ChaosRunner<'a> {
     /// and waits until the master pair is stable.
     pub fn new(world: &'a LabWorld) -> Self {
         let layout = ClusterLayout::of(world);
-        client::install_recorder(world, &[layout.writer, layout.reader], layout.vip, &MASTERS);
+        let (timeline, threads) = Self::start_monitoring(world, &layout);
 
-        let consoles = MASTERS
-            .iter()
-            .map(|m| ((*m).to_owned(), world.lab().console_log_path(m).unwrap()))
-            .collect();
-        let (timeline, threads) = PairTimeline::follow_consoles(consoles);
         let has_warm_standby =
             world.try_sh(MASTERS[0], "grep -Eqx \"WARM_STANDBY='?yes'?\" /etc/mfs-ha.conf", 20).0
                 == 0;
@@ -170,6 +193,23 @@ impl<'a> ChaosRunner<'a> {
         };
         runner.wait_until_stable(120).unwrap();
         runner
+    }
+
+    /// Installs the recorder, and follows what it reports from both masters.
+    fn start_monitoring(
+        world: &LabWorld,
+        layout: &ClusterLayout,
+    ) -> (Arc<PairTimeline>, Vec<JoinHandle<()>>) {
+        let clients = [layout.writer, layout.reader];
+        if let Some(hosts) = &world.remote_hosts {
+            client::install_recorder(world, &[&clients[..], &MASTERS].concat(), "", &[]);
+            return follow_remote_masters(hosts, MASTERS, &layout.vip, &world.state_dir());
+        }
+
+        client::install_recorder(world, &clients, &layout.vip, &MASTERS);
+        let console =
+            |master: &str| (master.to_owned(), world.lab().console_log_path(master).unwrap());
+        PairTimeline::follow_consoles(MASTERS.map(console).into())
     }
 
     /// Returns the name of the other master.
@@ -362,8 +402,9 @@ impl<'a> ChaosRunner<'a> {
     /// Waits until the chunkservers have run for three minutes. Until then, they deliberately do
     /// not say whether they have a new chunk, so a write that a crash interrupts may fail.
     fn wait_for_chunkserver_uptime(&self) {
-        for node in self.layout.chunkservers {
-            self.world.wait_until(node, "[ $(cut -d. -f1 /proc/uptime) -ge 180 ]", 240);
+        for node in &self.layout.chunkservers {
+            let is_old_enough = "[ $(ps -o etimes= -p $(pgrep -xn mfschunkserver)) -ge 180 ]";
+            self.world.wait_until(node, is_old_enough, 240);
         }
     }
 
@@ -487,6 +528,7 @@ impl<'a> ChaosRunner<'a> {
         let Ok(status) = serde_json::from_str::<serde_json::Value>(&run.stdout) else {
             return false;
         };
+        let standby = self.world.inventory_name(standby);
         let concerns_standby = |f: &serde_json::Value| {
             f["subject"] == standby
                 && matches!(f["severity"].as_str(), Some("warning" | "critical"))
@@ -664,7 +706,7 @@ impl<'a> ChaosRunner<'a> {
     /// entries and the copies on the chunkservers. Returns an empty string if there are none.
     fn describe_missing_chunks(&self) -> String {
         let Some(active) = self.timeline.serving_node() else { return String::new() };
-        let vip = self.layout.vip;
+        let vip = &self.layout.vip;
         let command =
             format!("mfscli -H {vip} -SMF | grep -o '[0-9A-F]\\{{16\\}}' | sort -u | head -5");
         let (code, ids) = self.world.try_sh(&active, &command, 60);
@@ -688,7 +730,7 @@ impl<'a> ChaosRunner<'a> {
             self.world.try_sh(&active, &changes, 60).1
         );
 
-        for node in self.layout.chunkservers {
+        for node in &self.layout.chunkservers {
             let names: Vec<String> =
                 ids.iter().map(|(id, _)| format!("-name 'chunk_{id}_*'")).collect();
             let command =

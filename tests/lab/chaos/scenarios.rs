@@ -514,7 +514,7 @@ fn master_oom(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult
 
 /// Cuts a node's power and marks it as unreachable in the timeline.
 pub fn power_off(runner: &ChaosRunner, node: &str) -> InjectionResult {
-    runner.world.lab().cut_power(node).map(drop).map_err(|e| e.to_string())?;
+    runner.world.crash(node)?;
     runner.timeline.set_unreachable(node, true);
     Ok(())
 }
@@ -522,7 +522,7 @@ pub fn power_off(runner: &ChaosRunner, node: &str) -> InjectionResult {
 /// Marks a node as reachable in the timeline and boots it.
 pub fn power_on(runner: &ChaosRunner, node: &str) -> InjectionResult {
     runner.timeline.set_unreachable(node, false);
-    runner.world.lab().boot(node).map(drop).map_err(|e| e.to_string())
+    runner.world.boot_after_crash(node)
 }
 
 /// Cuts the active master's power, waits until the standby serves, and boots the old master again.

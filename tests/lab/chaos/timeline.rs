@@ -173,13 +173,17 @@ impl PairTimeline {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+
     /// Appends the samples from one console log to the history of node `index` until the timeline
     /// is stopped.
     fn tail_console(&self, index: usize, path: &Path) {
         // Skip what the log already contains.
         let mut position = path.metadata().map_or((0, 0), |m| (m.ino(), m.len()));
         let mut pending = String::new();
-        while !self.stopped.load(Ordering::Relaxed) {
+        while !self.is_stopped() {
             thread::sleep(Duration::from_millis(60));
             let Ok(mut file) = File::open(path) else { continue };
             let inode = file.metadata().map_or(0, |m| m.ino());

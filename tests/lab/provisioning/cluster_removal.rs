@@ -264,25 +264,35 @@ fn assert_cluster_removed(w: &LabWorld) {
             "grep -rl mfsctl /etc /usr/local /var/lib --exclude-dir=dpkg --exclude-dir=apt || :"
                 .to_owned(),
         ),
-        (
-            "units",
-            "systemctl list-units --no-legend --plain 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :"
-                .to_owned(),
-        ),
-        (
-            "units at boot",
-            "systemctl list-unit-files --no-legend --state=enabled 'moosefs*' 'mfs*' 'keepalived*' \
-             'drbd*' || :"
-                .to_owned(),
-        ),
-        // An idle kernel worker keeps the name of its last work queue.
-        ("processes", "pgrep -l 'mfs|keepalived' | grep -v ' kworker/' || :".to_owned()),
-        ("mounts", "grep -E '[/#]mfs|drbd' /proc/mounts || :".to_owned()),
     ];
 
     for node in NODES {
         for (what, probe) in &probes {
             assert_eq!(w.sh(node, probe), "", "{node}: {what} stay");
         }
+        assert_services_removed(w, node);
+    }
+}
+
+/// Asserts that a node has no unit, process or mount of a cluster.
+#[track_caller]
+pub fn assert_services_removed(w: &LabWorld, node: &str) {
+    let probes = [
+        (
+            "units",
+            "systemctl list-units --no-legend --plain 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :",
+        ),
+        (
+            "units at boot",
+            "systemctl list-unit-files --no-legend --state=enabled 'moosefs*' 'mfs*' 'keepalived*' \
+             'drbd*' || :",
+        ),
+        // An idle kernel worker keeps the name of its last work queue.
+        ("processes", "pgrep -l 'mfs|keepalived' | grep -v ' kworker/' || :"),
+        ("mounts", "grep -E '[/#]mfs|drbd' /proc/mounts || :"),
+    ];
+
+    for (what, probe) in probes {
+        assert_eq!(w.sh(node, probe), "", "{node}: {what} stay");
     }
 }

@@ -13,7 +13,7 @@
 //! - `recorder throughput create|write|read|rename SECONDS DIR...` runs `recorder work` in each `DIR`, and
 //!   prints the files a second.
 //! - `recorder watch VIP` prints a master's state about twice a second to the console, which
-//!   survives a power cut.
+//!   survives a power cut. With `-` as a further argument, it prints to standard output.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -24,6 +24,7 @@ mod throughput;
 mod watch;
 mod write;
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -58,7 +59,8 @@ fn run_command(args: &[&str]) -> io::Result<()> {
         ["work", workload, dir, begin, end] => {
             throughput::run_worker(workload, Path::new(dir), number(begin)?, number(end)?)
         }
-        ["watch", vip] => watch::run_watch(vip),
+        ["watch", vip] => watch::run_watch(vip, File::options().write(true).open("/dev/console")?),
+        ["watch", vip, "-"] => watch::run_watch(vip, io::stdout()),
         _ => Err(io::Error::other(
             "unknown command or wrong arguments: tests/lab/recorder/main.rs lists them",
         )),

@@ -1,7 +1,7 @@
 //! Implements `recorder watch`, which prints a master's own state to its console about twice a
 //! second. The entry point is [`run_watch`].
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
 use std::process::Command;
 use std::thread;
@@ -59,9 +59,8 @@ fn format_drbd9_state() -> String {
     format!("role={role} cs={cs} ds={disk}/{peer_disk} frozen={}", u8::from(frozen))
 }
 
-/// Writes a sample of the node's state to the console every 0.4 s until the process is killed.
-pub fn run_watch(vip: &str) -> io::Result<()> {
-    let mut console = OpenOptions::new().write(true).open("/dev/console")?;
+/// Writes a sample of the node's state to `console` every 0.4 s until the process is killed.
+pub fn run_watch(vip: &str, mut console: impl Write) -> io::Result<()> {
     let address = format!("-- {vip}\n");
     let mut number = 0_u64;
     loop {
