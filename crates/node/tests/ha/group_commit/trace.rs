@@ -185,8 +185,8 @@ fn the_trace_convicts_a_library_that_misses_writev() {
         library[symbol + 1] = b'W';
     };
 
-    let (summary, _) =
-        TracedRun { edit_library: rename_writev, ..TracedRun::default() }.trace(&oldest_mfsmaster());
+    let (summary, _) = TracedRun { edit_library: rename_writev, ..TracedRun::default() }
+        .trace(&oldest_mfsmaster());
 
     assert!(
         summary.violations.iter().filter(|call| call.starts_with("writev(")).count() > 20,
