@@ -328,6 +328,16 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_said_to_hold_on_both_masters_while_one_is_unreachable() {
+        let mut report = healthy_report();
+        report.make_unreachable("node2");
+
+        let findings = evaluate_health(&report);
+        let rules = Vec::from_iter(findings.iter().map(|finding| finding.rule));
+        assert!(!rules.contains(&"packages") && !rules.contains(&"memory-commit"), "{rules:?}");
+    }
+
+    #[test]
     fn one_or_two_witnesses_are_healthy_and_the_second_failure_is_described() {
         for count in [1, 2] {
             let findings = evaluate_health(&ClusterReport { witnesses: count, ..healthy_report() });

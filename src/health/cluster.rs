@@ -461,6 +461,11 @@ impl ClusterReport {
         self.local_states().filter(|(n, _)| n.has_role(NodeRole::Master))
     }
 
+    /// Returns whether the state of both masters is known.
+    pub fn has_surveyed_both_masters(&self) -> bool {
+        self.master_local_states().count() == 2
+    }
+
     /// Returns the MooseFS master's report, or `None` if it did not answer.
     pub fn master_report(&self) -> Option<&MasterReport> {
         match &self.master {

@@ -29,7 +29,7 @@ fn check_no_tail_is_awaited(report: &ClusterReport, findings: &mut Findings) {
         .filter(|(_, status)| status.state == MemoryCommitState::AwaitingTail)
         .collect();
 
-    if waiting.is_empty() {
+    if waiting.is_empty() && report.has_surveyed_both_masters() {
         findings.add_ok(CLUSTER, "no master waits for changes from its peer", expected);
     }
     for (node, status) in waiting {

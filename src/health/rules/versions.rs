@@ -132,7 +132,7 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
         check_running_daemon_versions(report, view, local, findings);
     }
 
-    if findings.items.is_empty() {
+    if findings.items.is_empty() && report.has_surveyed_both_masters() {
         findings.add_ok(
             CLUSTER,
             "the installed versions run, the same on both masters",
