@@ -21,6 +21,8 @@ pub struct BackupSummary<'a> {
     pub seconds: u64,
     /// Older backups that were pruned.
     pub removed: Vec<PathBuf>,
+    /// Why the disk of the backups seems to be missing.
+    pub missing_disk: Option<String>,
 }
 
 /// Renders the result of a backup: its directory, version, source and size, why it is degraded, and
@@ -110,6 +112,7 @@ mod tests {
             bytes: 5,
             seconds: 2,
             removed,
+            missing_disk: None,
         })
         .unwrap();
 
@@ -139,6 +142,7 @@ mod tests {
                 bytes: 61_885,
                 seconds: 2,
                 removed: vec!["/backup/prod-0".into()],
+                missing_disk: None,
             })
         };
 

@@ -63,8 +63,9 @@ pub fn create_backup(
         &cluster.name,
         &request.to,
     );
-    if let Some(warning) = destination.warning() {
-        report::print_message(&warning);
+    let missing_disk = destination.describe_missing_disk();
+    if let Some(warning) = &missing_disk {
+        report::print_message(&format!("warning: {warning}"));
     }
 
     let mut operation = Operation::new(context, cluster)?;
@@ -98,7 +99,9 @@ pub fn create_backup(
              choose another disk with --to",
         );
     }
-    Ok(CompletedBackup { path, manifest, seconds: operation.elapsed_seconds(), removed, problems })
+
+    let seconds = operation.elapsed_seconds();
+    Ok(CompletedBackup { path, manifest, seconds, removed, missing_disk, problems })
 }
 
 /// Removes all but the `keep` newest backups up to `just_created`, unless expiry is paused. Returns
@@ -138,6 +141,7 @@ pub struct CompletedBackup {
     manifest: BackupManifest,
     seconds: u64,
     removed: Vec<PathBuf>,
+    missing_disk: Option<String>,
     problems: Vec<String>,
 }
 
@@ -152,6 +156,7 @@ impl CompletedBackup {
             bytes,
             seconds: self.seconds,
             removed: self.removed.clone(),
+            missing_disk: self.missing_disk.clone(),
         }
     }
 

@@ -97,23 +97,22 @@ impl BackupDestination {
         Self { directory, mount_point, missing_disk }
     }
 
-    /// Returns the warning for the operator, or `None` if the disk seems to be there.
-    pub fn warning(&self) -> Option<String> {
+    /// Describes why the disk seems to be missing, or returns `None` if it seems to be there.
+    pub fn describe_missing_disk(&self) -> Option<String> {
         let directory = self.directory.display();
         Some(match self.missing_disk.as_ref()? {
             MissingDisk::InFstab(path) => format!(
-                "warning: {} is in {FSTAB}, but not mounted: this backup goes to the parent file \
-                 system",
+                "{} is in {FSTAB}, but not mounted: this backup goes to the parent file system",
                 path.display()
             ),
             MissingDisk::OfEarlierBackups(path) => format!(
-                "warning: the earlier backups in {directory} are on {}, which is not mounted: this \
-                 backup goes to the parent file system; mount it, or choose another directory",
+                "the earlier backups in {directory} are on {}, which is not mounted: this backup \
+                 goes to the parent file system; mount it, or choose another directory",
                 path.display()
             ),
             MissingDisk::Suspected => format!(
-                "warning: the earlier backups are no longer in {directory}: unless somebody has \
-                 removed them, check that their disk is mounted"
+                "the earlier backups are no longer in {directory}: unless somebody has removed \
+                 them, check that their disk is mounted"
             ),
         })
     }

@@ -129,6 +129,18 @@ pub const SCENARIOS: &[LabScenario] = &[
             .filter(|f| f.file_name().to_string_lossy().starts_with(".mfsctl-partial"));
         assert_eq!(left.count(), 0);
     }),
+    ("a_script_can_tell_that_the_earlier_backups_are_gone", |w| {
+        let directory = w.state_dir().join("removable");
+        let missing_disk = || {
+            let args = ["backup-meta", "--to", directory.to_str().unwrap(), "--json"];
+            w.mfsctl(&args, BACKUP_TIMEOUT_SECS).assert_exit(0).json()["missing_disk"].take()
+        };
+        assert!(missing_disk().is_null());
+
+        fs::remove_dir_all(&directory).unwrap();
+        assert!(missing_disk().as_str().unwrap().contains("earlier backups are no longer in"));
+        assert!(missing_disk().is_null());
+    }),
     ("a_metalogger_is_copied_too", |w| {
         let run = w
             .mfsctl(
