@@ -1,1 +1,1 @@
-# Generation of these scripts: 90
+# Generation of these scripts: 91
