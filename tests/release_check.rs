@@ -11,11 +11,13 @@ const MAKE_STUB: &str = r#"echo "$*${MFSCTL_LAB_KERNEL-}${MFSCTL_TEST_UNTIL-}" >
 [ "$*" != test ] || eval "${DURING_TEST-}"
 [ "$*" != "simulate RUNS=1000000" ] || eval "${DURING_SIMULATION-}""#;
 const SIMULATION_CALL: &str = "simulate RUNS=1000000";
-const ALL_CALLS: [&str; 9] = [
+const ALL_CALLS: [&str; 11] = [
     "lint",
     "test",
     "test-lab LAB=every-command",
     "test-lab LAB=main-faults",
+    "test-lab LAB=memory-faults::single_faults_lose_nothing_with_a_cold_standby",
+    "test-lab LAB=convert",
     "test-lab LAB=upgrade-from-4152c970",
     "dist",
     "static-build",
@@ -64,7 +66,7 @@ impl Checkout {
         // The background checks run at any time, so they are listed last.
         let log = fs::read_to_string(dir.join("calls")).unwrap();
         let mut actual_calls: Vec<&str> = log.lines().collect();
-        actual_calls.sort_by_key(|call| ALL_CALLS[6..].contains(call));
+        actual_calls.sort_by_key(|call| ALL_CALLS[8..].contains(call));
         assert_eq!(actual_calls, calls, "{text}");
         text.split_whitespace().collect::<Vec<_>>().join(" ")
     }
@@ -80,7 +82,7 @@ fn results_survive_a_change_of_the_docs_but_not_of_the_code() {
     assert!(
         checkout
             .assert_run("scripts/release-check", 0, &ALL_CALLS)
-            .contains("9 of 9 checks have passed")
+            .contains("11 of 11 checks have passed")
     );
 
     checkout
@@ -90,7 +92,7 @@ fn results_survive_a_change_of_the_docs_but_not_of_the_code() {
     assert!(
         checkout
             .assert_run("scripts/release-check --table", 1, &[])
-            .contains("0 of 9 checks have passed")
+            .contains("0 of 11 checks have passed")
     );
     checkout.assert_run("scripts/release-check", 0, &ALL_CALLS);
 }
@@ -121,7 +123,7 @@ fn an_interrupted_run_continues_with_the_interrupted_checks() {
 
     let table = checkout.assert_run("scripts/release-check --table", 1, &[]);
     assert!(table.contains("test not run") && table.contains("simulate not run"), "{table}");
-    checkout.assert_run("scripts/release-check", 0, &[&ALL_CALLS[1..6], &ALL_CALLS[7..]].concat());
+    checkout.assert_run("scripts/release-check", 0, &[&ALL_CALLS[1..8], &ALL_CALLS[9..]].concat());
 }
 
 #[test]
@@ -153,7 +155,7 @@ fn uncommitted_code_gets_no_result() {
 fn the_environment_cannot_shorten_a_check_or_change_its_kernel() {
     let line = "MFSCTL_TEST_UNTIL=1 MFSCTL_LAB_KERNEL=/kernel scripts/release-check main-faults";
     let table = Checkout::new().assert_run(line, 1, &["test-lab LAB=main-faults"]);
-    assert!(table.contains("upgrade not run") && table.contains("1 of 9"), "{table}");
+    assert!(table.contains("upgrade not run") && table.contains("1 of 11"), "{table}");
 }
 
 #[test]
@@ -168,7 +170,7 @@ fn checks_that_pass_too_slowly_fail_the_release_check() {
         1,
         &[],
     );
-    assert!(table.contains("9 of 9") && table.contains("151 of at most 150 minutes"), "{table}");
+    assert!(table.contains("11 of 11") && table.contains("151 of at most 150 minutes"), "{table}");
 }
 
 #[test]
