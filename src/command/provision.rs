@@ -97,7 +97,8 @@ pub struct ProvisionArgs {
     #[arg(long)]
     pub accept_older: bool,
     /// A preflight check that may fail: storage-classes (changed labels reduce replicas),
-    /// virtual-ip (for proxy ARP), or a requirement from the preflight report (may be repeated)
+    /// virtual-ip (for proxy ARP), or a requirement from the preflight report, such as packages
+    /// (may be repeated)
     #[arg(long, value_name = "CHECK")]
     pub accept: Vec<String>,
     /// Use this master's metadata, even if the lost master's was newer
