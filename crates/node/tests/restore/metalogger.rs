@@ -194,11 +194,9 @@ fn newest_files_are_moved_aside_if_there_is_no_space_for_a_copy() {
 fn files_that_cannot_be_copied_are_moved_aside() {
     let node = metalogger_sandbox();
     node.run_with_read_error("ml/changelog_ml.0.mfs", 1, &follow_args(&node)).unwrap();
-    assert!(
-        fs::read_to_string(node.path("work/passed"))
-            .unwrap()
-            .contains("changelog_ml.0.mfs cannot be copied: Input/output error")
-    );
+    let passed = fs::read_to_string(node.path("work/passed")).unwrap();
+    let line = passed.lines().find(|line| line.contains("changelog_ml.0.mfs cannot be copied: "));
+    assert!(line.is_some_and(|line| line.contains("(os error 5)")), "{passed}");
     let aside =
         fs::read_to_string(node.path("ml/.mfsctl-restore/work/changelog_ml.0.mfs")).unwrap();
     assert!(aside.starts_with("4789: "), "{aside}");
