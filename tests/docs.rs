@@ -149,20 +149,25 @@ fn every_command_in_the_manual_parses() {
     assert!(checked_count > 200, "only {checked_count} commands were found");
 }
 
-/// A text may name a command without its arguments, but not where it tells the reader to run it.
-#[test]
-fn every_command_to_run_has_its_required_arguments() {
-    let instruction = regex::Regex::new(r"\b[Rr]un `(mfsctl [^`{…]+)`").unwrap();
+/// Returns the place and the text of each message of the program, and of each page.
+fn program_texts_and_pages() -> impl Iterator<Item = (String, String)> {
     let program = shown::user_visible_texts()
         .into_iter()
         .map(|(file, line, text)| (format!("{}:{line}", file.display()), text));
     let pages = read_all_pages()
         .into_iter()
         .map(|page| (page.path.display().to_string(), fs::read_to_string(&page.path).unwrap()));
+    program.chain(pages)
+}
+
+/// A text may name a command without its arguments, but not where it tells the reader to run it.
+#[test]
+fn every_command_to_run_has_its_required_arguments() {
+    let instruction = regex::Regex::new(r"\b[Rr]un `(mfsctl [^`{…]+)`").unwrap();
 
     let mut problems = Vec::new();
     let mut checked_count = 0;
-    for (place, text) in program.chain(pages) {
+    for (place, text) in program_texts_and_pages() {
         for found in instruction.captures_iter(&text) {
             checked_count += 1;
             let lacks_argument = page::mfsctl_invocations(&found[1])
@@ -271,16 +276,10 @@ fn every_stage_and_check_named_in_a_text_exists() {
     }
 
     let named = regex::Regex::new("--(only|skip|accept) ([a-z]+(?:[,-][a-z]+)*)").unwrap();
-    let program = shown::user_visible_texts()
-        .into_iter()
-        .map(|(file, line, text)| (format!("{}:{line}", file.display()), text));
-    let pages = read_all_pages()
-        .into_iter()
-        .map(|page| (page.path.display().to_string(), fs::read_to_string(&page.path).unwrap()));
     let mut problems = Vec::new();
     let mut checked_count = 0;
 
-    for (place, text) in program.chain(pages) {
+    for (place, text) in program_texts_and_pages() {
         for option in named.captures_iter(&text) {
             checked_count += 1;
             let exists = |name: &str| {
