@@ -5,12 +5,12 @@ mod report;
 
 use mfsctl::inventory::secret::Secret;
 use mfsctl::report::mask::SecretMasker;
-use report::{HostsReport, Redactor, StepOutcome, StepResult};
+use report::{HostsReport, ReportRedactor, StepOutcome, StepResult};
 
 const SECRET: &str = "Zq7RkX2mWv9TbN4cHs8LpD3fGj6YtA5e";
 
-fn redactor() -> Redactor {
-    let mut redactor = Redactor::default();
+fn redactor() -> ReportRedactor {
+    let mut redactor = ReportRedactor::default();
     redactor.secrets = SecretMasker::from_secrets(vec![Secret::new(SECRET.to_owned())]);
     redactor.hide("a", "m1");
     redactor.hide("ann@a.example.com", "m1");

@@ -19,7 +19,7 @@ use clap::Parser;
 use mfsctl::inventory::{LoadOptions, load_inventory};
 use mfsctl::report::mask::SecretMasker;
 use remote::shell::shell_quote;
-use report::{HostsReport, Redactor, StepOutcome, StepResult};
+use report::{HostsReport, ReportRedactor, StepOutcome, StepResult};
 
 use crate::harness::LabWorld;
 use crate::harness::remote_hosts::RemoteHosts;
@@ -55,7 +55,7 @@ pub fn run_test_hosts() -> ExitCode {
     };
 
     let mut report = HostsReport::new(describe_program(&world));
-    let mut redactor = Redactor::default();
+    let mut redactor = ReportRedactor::default();
     inspect_machines(&world, &mut report, &mut redactor);
     for (name, step) in steps::STEPS {
         let result = if report.has_passed() {
@@ -110,7 +110,7 @@ fn describe_program(world: &LabWorld) -> String {
 
 /// Runs the first step, which changes nothing. It refuses the machines unless each one could be
 /// inspected and is fit for the test.
-fn inspect_machines(world: &LabWorld, report: &mut HostsReport, redactor: &mut Redactor) {
+fn inspect_machines(world: &LabWorld, report: &mut HostsReport, redactor: &mut ReportRedactor) {
     let name = "inspect the machines";
     println!("== {name}");
     let begin = Instant::now();
@@ -168,7 +168,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
 }
 
 /// Saves the report, and prints it after the advice on what is left.
-fn print_report(world: &LabWorld, dir: &Path, report: &HostsReport, redactor: &Redactor) {
+fn print_report(world: &LabWorld, dir: &Path, report: &HostsReport, redactor: &ReportRedactor) {
     let text = report.render(redactor);
     let path = dir.join("report.md");
     if let Err(error) = fs::write(&path, &text) {

@@ -10,7 +10,7 @@ use clap::Parser;
 use lab::{DebianSuite, LabDirs, ensure_repository_for_image};
 
 #[derive(Parser)]
-struct Options {
+struct RepositoryOptions {
     suite: DebianSuite,
     image: PathBuf,
     /// A copy of the image's /var/lib/dpkg/status, as an absolute path
@@ -18,7 +18,7 @@ struct Options {
 }
 
 fn main() -> ExitCode {
-    let Options { suite, image, dpkg_status } = Options::parse();
+    let RepositoryOptions { suite, image, dpkg_status } = RepositoryOptions::parse();
 
     match ensure_repository_for_image(&LabDirs::from_env(), suite, &image, &dpkg_status) {
         Ok(directory) => {

@@ -38,7 +38,7 @@ pub enum StepOutcome {
 
 /// Removes secrets, host names and addresses from messages.
 #[derive(Default)]
-pub struct Redactor {
+pub struct ReportRedactor {
     pub secrets: SecretMasker,
     /// Private words with their replacements, the longest first.
     replacements: Vec<(String, String)>,
@@ -59,7 +59,7 @@ impl HostsReport {
     }
 
     /// Renders the report as Markdown.
-    pub fn render(&self, redactor: &Redactor) -> String {
+    pub fn render(&self, redactor: &ReportRedactor) -> String {
         let verdict = match (self.has_passed(), self.is_refused()) {
             (true, _) => "passed",
             (false, true) => "refused, nothing was changed",
@@ -93,7 +93,7 @@ impl HostsReport {
     }
 }
 
-impl Redactor {
+impl ReportRedactor {
     /// Replaces `word` with `replacement` wherever it is not part of a longer word.
     pub fn hide(&mut self, word: &str, replacement: &str) {
         self.replacements.push((word.to_owned(), replacement.to_owned()));
