@@ -15,8 +15,17 @@ apt-get -q -y --no-install-recommends install $missing
 
 mfsctl -i cluster.yaml lab --name dist up
 mfsctl -i lab:dist provision --yes
+# The cluster has only one chunkserver.
+mfsctl lab --name dist exec cl -- mfssetgoal 1 /mnt/mfs
 mfsctl lab --name dist exec cl -- sh -c 'echo written >/mnt/mfs/hello && sync /mnt/mfs/hello'
 [ "$(mfsctl lab --name dist exec cl -- cat /mnt/mfs/hello)" = written ]
-mfsctl -i lab:dist status --exit-zero --format json >status.json
+
+# The metaloggers need a moment to get their first copy.
+deadline=$(($(date +%s) + 300))
+until mfsctl -i lab:dist status --format json >status.json; do
+  [ "$(date +%s)" -lt "$deadline" ] || { cat status.json >&2; exit 1; }
+  sleep 5
+done
+
 mfsctl lab --name dist down
 [ ! -e /var/lib/mfsctl/lab/dist ]
