@@ -13,8 +13,9 @@ set +C
 rm -f "$file"
 [ -f /dev/fd/5 ] || exit 1
 
+# Without nocreat, SELinux logs a denied attempt to create the file in /proc.
 bounded "$4" sh -c 'for _ in 1 2 3 4 5 6 7 8 9; do
-  LC_ALL=C dd if=/dev/zero of=/dev/fd/5 bs=128 count="$1" oflag=append,dsync conv=notrunc 2>&1 || exit
+  LC_ALL=C dd if=/dev/zero of=/dev/fd/5 bs=128 count="$1" oflag=append,dsync conv=nocreat,notrunc 2>&1 || exit
 done' mfsctl "$3"
 status=$?
 [ "$status" -eq 0 ] || [ "$status" -eq 124 ]
