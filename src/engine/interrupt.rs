@@ -1,8 +1,8 @@
 //! Handles Ctrl-C: the first signal requests an orderly stop between actions, and the second ends
 //! the process at once. Start with [`InterruptFlag`].
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -15,6 +15,8 @@ const INTERRUPTED_STATUS: i32 = 130;
 /// itself, just before it restores the terminal.
 const TERMINAL_RESTORE_DELAY: Duration = Duration::from_millis(30);
 
+/// Whether the [`InterruptWatcher`] has received SIGINT.
+static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 /// Whether the command listens for signals itself, and stops in an orderly way.
 static HAS_LISTENER: AtomicBool = AtomicBool::new(false);
 /// Whether the command's result stands even after SIGINT.
@@ -35,7 +37,7 @@ impl InterruptWatcher {
     /// [`InterruptFlag`] by then. If the signal is ignored, as in a background job of a script, it
     /// stays ignored.
     pub fn start(end_process: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
-        let is_received = Arc::new(AtomicBool::new(false));
+        let is_received = Arc::clone(&IS_INTERRUPTED);
         if process_ignores(SIGINT) {
             return Ok(Self(is_received));
         }
@@ -97,7 +99,11 @@ impl InterruptFlag {
             signal_hook::flag::register(SIGHUP, Arc::clone(&flag))?;
         }
 
-        HAS_LISTENER.store(true, Ordering::SeqCst);
+        // The watcher's thread may wake up only now. It then leaves an earlier signal to this flag.
+        let is_first_listener = !HAS_LISTENER.swap(true, Ordering::SeqCst);
+        if is_first_listener && IS_INTERRUPTED.load(Ordering::SeqCst) {
+            flag.store(true, Ordering::SeqCst);
+        }
         Ok(Self(flag))
     }
 
@@ -136,6 +142,29 @@ fn is_signal_ignored(status: &str, signal: i32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Signal handlers belong to the whole process, so this test starts itself again.
+    #[test]
+    fn sigint_just_before_the_first_listener_requests_a_stop() {
+        const CHILD_VARIABLE: &str = "MFSCTL_TEST_SIGNAL_CHILD";
+        if std::env::var_os(CHILD_VARIABLE).is_some() {
+            InterruptWatcher::start(|| ()).unwrap();
+            signal_hook::low_level::raise(SIGINT).unwrap();
+            assert!(InterruptFlag::listen().unwrap().is_requested());
+            return;
+        }
+
+        let child = std::process::Command::new("env")
+            .arg("--default-signal=INT")
+            .arg(std::env::current_exe().unwrap())
+            .arg("sigint_just_before_the_first_listener")
+            .env(CHILD_VARIABLE, "1")
+            .output()
+            .unwrap();
+
+        let report = String::from_utf8_lossy(&child.stdout);
+        assert!(child.status.success() && report.contains("1 passed"), "{report}");
+    }
 
     #[test]
     fn ignored_sighup_is_detected() {
