@@ -2,7 +2,6 @@
 //! gives exit 130 with its document.
 
 use std::sync::{Arc, Once};
-use std::time::Duration;
 
 use clap::CommandFactory;
 use mfsctl::command::Cli;
@@ -43,14 +42,10 @@ const FURTHER_SETTINGS: &str = "notify: {webhook: {url: 'http://10.45.0.9/alerts
                                 exports: [{network: 10.45.0.7, path: /, options: [rw, alldirs, \
                                 maproot=0, admin]}]\n";
 
-/// Sends SIGINT to this process, once, and gives it time to react.
+/// Raises SIGINT, once. The handlers run on this thread, so they have ended when this returns.
 pub fn interrupt_this_process() {
     static SENT: Once = Once::new();
-    SENT.call_once(|| {
-        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT)
-            .unwrap();
-        std::thread::sleep(Duration::from_millis(50));
-    });
+    SENT.call_once(|| signal_hook::low_level::raise(signal_hook::consts::SIGINT).unwrap());
 }
 
 /// A connector that interrupts the command when it first contacts a node.
