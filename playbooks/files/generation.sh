@@ -1,1 +1,1 @@
-# Generation of these scripts: 91
+# Generation of these scripts: 92

@@ -7,11 +7,19 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::wait;
+
+/// Returns the current time of the clock that dates files. It lags behind [`SystemTime::now`] by
+/// several milliseconds, so a file that is written after a call of that may appear to be older.
+pub fn current_file_time() -> SystemTime {
+    let since_epoch = Duration::try_from(clock_gettime(ClockId::RealtimeCoarse));
+    since_epoch.map_or_else(|_| SystemTime::now(), |elapsed| SystemTime::UNIX_EPOCH + elapsed)
+}
 
 /// Reads a file that need not exist. Only a missing name is `None`: a read error, a dangling link
 /// and anything but a regular file are errors.
@@ -156,6 +164,18 @@ pub fn to_single_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_file_is_dated_at_or_just_after_the_current_file_time() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in 0..100 {
+            let before = current_file_time();
+            let file = File::create(dir.path().join(name.to_string())).unwrap();
+
+            let delay = file.metadata().unwrap().modified().unwrap().duration_since(before);
+            assert!(delay.unwrap() < Duration::from_secs(60));
+        }
+    }
 
     #[test]
     fn written_file_is_read_back_and_removal_is_idempotent() {

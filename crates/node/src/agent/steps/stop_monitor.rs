@@ -132,7 +132,7 @@ impl<'a> StopMonitor<'a> {
         Self {
             context,
             machine: context.machine(),
-            started_at: SystemTime::now(),
+            started_at: files::current_file_time(),
             check_timer: UptimeStopwatch::start(),
             activity: None,
             worked_at: 0,
