@@ -278,6 +278,12 @@ fn finish_command(result: &Result<()>, json: bool) -> u8 {
     if let Some(error) = error_to_print {
         report::print_message(&report::format::sanitize_lines(&format!("error: {error}")));
     }
+
+    // Whether a command got as far as its array before Ctrl-C ended it is a matter of chance.
+    if error_to_print.is_some_and(|error| error.kind == ErrorKind::Interrupted) {
+        report::discard_json_array();
+    }
+
     let written = report::finish_output(error_to_print.filter(|_| json).map(Error::to_json));
     let code = result.as_ref().err().map_or(0, Error::exit_code);
     match written {

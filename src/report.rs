@@ -36,7 +36,7 @@ pub mod top;
 pub mod watch;
 
 pub use output::{
-    JSON_FORMAT_VERSION, enable_json_mode, finish_output, omit_empty_json_document, print_data,
-    print_human_text, print_json, print_message, print_planned_steps, print_raw_stderr,
-    record_planned_steps, stream_bytes, stream_text,
+    JSON_FORMAT_VERSION, discard_json_array, enable_json_mode, finish_output,
+    omit_empty_json_document, print_data, print_human_text, print_json, print_message,
+    print_planned_steps, print_raw_stderr, record_planned_steps, stream_bytes, stream_text,
 };

@@ -33,10 +33,14 @@ fn run_as_child_process(command_line: &str) -> ! {
     mfsctl::report::print_data("@@");
 
     let status = mfsctl::command::run_cli(command_line, |global| match scenario {
-        "sigint" => CommandContext::with_connector(
-            global,
-            Arc::new(scripting::InterruptingConnector(Arc::new(fake.clone()))),
-        ),
+        "sigint" | "slow-sigint" => {
+            // With a listener, the command runs to its end, as when it outruns the signal's thread.
+            if scenario == "slow-sigint" {
+                mfsctl::engine::interrupt::InterruptFlag::listen().unwrap();
+            }
+            let connector = scripting::InterruptingConnector(Arc::new(fake.clone()));
+            CommandContext::with_connector(global, Arc::new(connector))
+        }
         "early-sigint" => {
             scripting::interrupt_this_process();
             std::thread::sleep(std::time::Duration::from_secs(30));

@@ -118,6 +118,11 @@ pub fn omit_empty_json_document() {
     lock_stdout_state().is_document_due = false;
 }
 
+/// Discards the held-back document if it is an array, which has no place for an error.
+pub fn discard_json_array() {
+    lock_stdout_state().document.take_if(|document| document.is_array());
+}
+
 /// Prints a line or a block of text on standard output, with a final newline. In JSON mode it is
 /// added to the field `text` of the document.
 pub fn print_data(text: &str) {

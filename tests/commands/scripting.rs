@@ -120,7 +120,9 @@ fn sigint_gives_exit_130_and_the_interrupted_document() {
             .into_iter()
             .chain([with_flag("--yes").unwrap_or_else(|| line.to_owned())])
     });
-    let at_first_contact = variants.map(|line| format!("sigint: {}", without_scenario(&line)));
+    let at_first_contact = variants.flat_map(|line| {
+        ["sigint", "slow-sigint"].map(|scenario| format!("{scenario}: {}", without_scenario(&line)))
+    });
     let mut failures = String::new();
     for line in at_first_contact
         .chain(LOCAL_COMMAND_LINES.split("; ").map(|line| format!("early-sigint: {line}")))
