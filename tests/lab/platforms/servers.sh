@@ -9,7 +9,8 @@ static='[ipv6]\nmethod=disabled\n[ipv4]\nmethod=manual\naddress1'
 connection vec0 'type=ethernet\nmaster=bond0\nslave-type=bond'
 connection bond0 "type=bond\n[bond]\nmode=active-backup\n$static=172.16.31.$1/24"
 connection storage "type=vlan\n[vlan]\nid=31\nparent=bond0\n$static=10.31.0.$1/24"
-sed -i '/ vec0/d' /usr/local/lib/lab-node
+sed -i '/^ip -batch/,/^EOF/ { / vec0/d }' /usr/local/lib/lab-node
+sh -n /usr/local/lib/lab-node
 
 printf '%s\n' '127.0.0.1 localhost' '172.16.31.41 m1' '172.16.31.42 m2' '172.16.31.43 cs' '172.16.31.11 cl' >/etc/hosts
 

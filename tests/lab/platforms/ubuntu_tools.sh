@@ -20,5 +20,6 @@ printf 'defaults {\n  user_friendly_names yes\n}\n' >/etc/multipath.conf
 systemctl -q enable multipathd.service
 
 (umask 077 && printf 'network: {version: 2, ethernets: {vec0: {addresses: [%s]}}}\n' "$1" >/etc/netplan/50-lab.yaml)
-sed -i '/ vec0/d' /usr/local/lib/lab-node
+sed -i '/^ip -batch/,/^EOF/ { / vec0/d }' /usr/local/lib/lab-node
+sh -n /usr/local/lib/lab-node
 systemctl -q enable systemd-networkd.service
