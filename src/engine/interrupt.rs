@@ -30,19 +30,18 @@ pub fn keep_result_after_interrupt() {
 }
 
 /// Gives every command the same response to SIGINT.
-pub struct InterruptWatcher(Arc<AtomicBool>);
+pub struct InterruptWatcher;
 
 impl InterruptWatcher {
     /// Starts a thread that calls `end_process` on SIGINT, unless the command has an
     /// [`InterruptFlag`] by then. If the signal is ignored, as in a background job of a script, it
     /// stays ignored.
     pub fn start(end_process: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
-        let is_received = Arc::clone(&IS_INTERRUPTED);
         if process_ignores(SIGINT) {
-            return Ok(Self(is_received));
+            return Ok(Self);
         }
 
-        install_stop_handlers(SIGINT, &is_received)?;
+        install_stop_handlers(SIGINT, &IS_INTERRUPTED)?;
         let mut signals = signal_hook::iterator::Signals::new([SIGINT])?;
         std::thread::Builder::new().spawn(move || {
             let is_interrupted = signals.forever().next().is_some();
@@ -51,15 +50,14 @@ impl InterruptWatcher {
                 end_process();
             }
         })?;
-        Ok(Self(is_received))
+        Ok(Self)
     }
 
     /// Returns the result with which the command ends. After SIGINT, that is an interruption,
     /// unless the result describes a change.
     pub fn final_result(&self, result: Result<()>) -> Result<()> {
         let keeps_result = KEEPS_OWN_RESULT.load(Ordering::SeqCst);
-        let is_interrupted = self.0.load(Ordering::SeqCst);
-        if !is_interrupted {
+        if !IS_INTERRUPTED.load(Ordering::SeqCst) {
             return result;
         }
 
