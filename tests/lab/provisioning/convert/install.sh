@@ -13,6 +13,10 @@ master() {
 
 	# The first stop saves the metadata, as the hourly save of an older cluster has done.
 	systemctl restart moosefs-master
+
+	# Before 3.0.112, a master refuses clients until the first tick of a ten-second timer
+	# (matoclserv.c, `matoclserv_start_cond_check`).
+	dpkg --compare-versions "$(dpkg-query -W -f '${Version}' moosefs-master)" ge 3.0.112 || sleep 12
 }
 
 metalogger() {
