@@ -122,7 +122,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
     }),
     ("auth_code_is_added_as_the_notice_says", |w| {
-        mfsctl(w, &["status"]).assert_output(&["auth-code-off", "remove `require_auth: no`"]);
+        mfsctl(w, &["status", "-v"]).assert_output(&["auth-code-off", "remove `require_auth: no`"]);
         edit_inventory(w, "  require_auth: no\n", "");
 
         mfsctl(w, &["provision", "--yes"]).assert_exit(0);
