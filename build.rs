@@ -85,7 +85,9 @@ fn build_node_program(target: &str, version: &str, out_dir: &Path) -> Result<(),
     } else {
         ""
     };
-    cargo.env("CARGO_ENCODED_RUSTFLAGS", format!("-Ctarget-feature=+crt-static{musl}"));
+    // A lint that a later compiler adds must not prevent the installation of this release.
+    let flags = format!("--cap-lints=warn\x1f-Ctarget-feature=+crt-static{musl}");
+    cargo.env("CARGO_ENCODED_RUSTFLAGS", flags);
 
     let output = cargo.env("MFS_HA_VERSION", version).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -206,6 +206,7 @@ fn build_earlier_release(w: &LabWorld) -> PathBuf {
 
     let mut install = Command::new(checkout.join("scripts/install-from-git"));
     install.arg(&root).args(["--rev", w.variant]);
+    install.env("RUSTC", checkout.join("scripts/rustc-cap-lints"));
     assert!(
         install.status().unwrap().success(),
         "{} does not build: is this a clone with its whole history?",
