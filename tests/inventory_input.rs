@@ -74,6 +74,26 @@ fn other_encodings_give_the_same_cluster() {
     );
 }
 
+/// The YAML specification forbids these, and stricter parsers reject them.
+#[test]
+fn lenient_yaml_that_released_versions_read_still_opens() {
+    let entries = [
+        "x-secret: {password: >abc}",
+        "x-secret: {password: |abc}",
+        "x-notes:\n  - 'one\n  two'",
+        "# M\u{c3}\u{9c}NCHEN, encoded twice",
+        "# pasted from a terminal \u{1b}[0m",
+    ];
+    let cluster = |text: &str| {
+        parse_inventory(text).map(|loaded| serde_json::to_value(loaded.cluster).unwrap())
+    };
+    let plain = cluster(EXAMPLE).unwrap();
+
+    for entry in entries {
+        assert_eq!(cluster(&format!("{EXAMPLE}{entry}\n")).as_ref(), Ok(&plain), "{entry}");
+    }
+}
+
 #[test]
 fn confusable_characters_are_reported_first_and_with_their_line() {
     let line = |old: &str| EXAMPLE.lines().position(|l| l.starts_with(old)).unwrap() + 1;

@@ -330,6 +330,7 @@ fn errors_of_an_overlay_name_the_overlay() {
 }
 
 #[test]
+#[expect(deprecated, reason = "age-keygen creates X25519 keys by default")]
 fn secrets_come_from_files_commands_and_age() {
     let directory = tempfile::tempdir().unwrap();
     let inventory_file = directory.path().join("inventory.yaml");

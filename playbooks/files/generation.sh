@@ -1,1 +1,1 @@
-# Generation of these scripts: 92
+# Generation of these scripts: 93

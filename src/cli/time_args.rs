@@ -3,7 +3,7 @@
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan, Zoned};
+use jiff::{Timestamp, ToSpan, ZonedDateTime};
 use jobs::calendar::parse_weekday;
 
 use super::value_args::argument_error;
@@ -18,7 +18,7 @@ const EXAMPLES: &str = "write 10m, 2h or 1d (back from now), `now`, `yesterday 1
 
 /// Parses a point in time in the time zone of `now`. A span such as `2h` is counted back from
 /// `now`. `flag` names the option in the error.
-pub fn parse_timestamp(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp> {
+pub fn parse_timestamp(flag: &str, text: &str, now: &ZonedDateTime) -> Result<Timestamp> {
     let trimmed = text.trim();
     if trimmed.eq_ignore_ascii_case("now") {
         return Ok(now.timestamp());
@@ -29,13 +29,13 @@ pub fn parse_timestamp(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp>
 }
 
 /// Parses a time whose meaning depends on the current time or its zone.
-fn parse_relative_to(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn parse_relative_to(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     let time_ago = || now.checked_sub(parse_span(text)?.abs()).ok();
     parse_civil_time(text, now).or_else(time_ago).map(|time| time.timestamp())
 }
 
 /// Parses a date, a time of day, or both.
-fn parse_civil_time(text: &str, now: &Zoned) -> Option<Zoned> {
+fn parse_civil_time(text: &str, now: &ZonedDateTime) -> Option<ZonedDateTime> {
     let (text, now) = split_zone(text, now);
     let today = now.date();
 
@@ -44,11 +44,11 @@ fn parse_civil_time(text: &str, now: &Zoned) -> Option<Zoned> {
     let civil = iso
         .or_else(|| Some(today.to_datetime(parse_time_of_day(&text)?)))
         .or_else(|| parse_date_and_time(&text, today))?;
-    civil.to_zoned(now.time_zone().clone()).ok()
+    civil.to_zoned_datetime(now.time_zone().clone()).ok()
 }
 
 /// Returns the text in lower case and without a final `UTC`, and `now` in the zone of the text.
-fn split_zone(text: &str, now: &Zoned) -> (String, Zoned) {
+fn split_zone(text: &str, now: &ZonedDateTime) -> (String, ZonedDateTime) {
     let text = text.to_ascii_lowercase();
     match text.strip_suffix(" utc") {
         Some(rest) => (rest.to_owned(), now.with_time_zone(TimeZone::UTC)),
@@ -97,7 +97,7 @@ fn numeric_date_readings(text: &str) -> Vec<Date> {
 }
 
 /// Returns the error for a text that is not a time, with its readings if it has several.
-fn explain_invalid_time(text: &str, now: &Zoned) -> ValueError {
+fn explain_invalid_time(text: &str, now: &ZonedDateTime) -> ValueError {
     let (first_word, rest) = text.split_at(text.find(' ').unwrap_or(text.len()));
     let mut readings = match (&numeric_date_readings(first_word)[..], text.split_once('M')) {
         ([first, second], _) => vec![format!("{first}{rest}"), format!("{second}{rest}")],
@@ -114,7 +114,7 @@ fn explain_invalid_time(text: &str, now: &Zoned) -> ValueError {
 
 /// Returns a message with both readings if `text` is a time of day without a date that is still to
 /// come today.
-pub fn describe_future_clock_time(flag: &str, text: &str, now: &Zoned) -> Option<String> {
+pub fn describe_future_clock_time(flag: &str, text: &str, now: &ZonedDateTime) -> Option<String> {
     let text = text.trim();
     let (civil_text, now_in_zone) = split_zone(text, now);
     let has_date = civil_text.parse::<DateTime>().is_ok() || text.parse::<Timestamp>().is_ok();
@@ -132,7 +132,11 @@ pub fn describe_future_clock_time(flag: &str, text: &str, now: &Zoned) -> Option
 }
 
 /// Works like [`parse_timestamp`], and warns about a time of day that is still to come.
-pub fn parse_timestamp_with_warning(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp> {
+pub fn parse_timestamp_with_warning(
+    flag: &str,
+    text: &str,
+    now: &ZonedDateTime,
+) -> Result<Timestamp> {
     if let Some(message) = describe_future_clock_time(flag, text, now) {
         report::print_message(&format!("warning: {message}, which is assumed"));
     }
@@ -145,7 +149,7 @@ mod tests {
 
     #[test]
     fn absolute_and_relative_times_are_parsed() {
-        let now: Zoned = "2026-11-24T19:30:00+01:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-11-24T19:30:00+01:00[Europe/Berlin]".parse().unwrap();
         for (text, expected) in [
             ("10m", "2026-11-24T18:20:00Z"),
             ("2h ago", "2026-11-24T16:30:00Z"),
@@ -190,7 +194,7 @@ mod tests {
 
     #[test]
     fn only_a_future_time_without_a_date_has_two_readings() {
-        let now: Zoned = "2026-11-24T01:43:00+01:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-11-24T01:43:00+01:00[Europe/Berlin]".parse().unwrap();
         let message = describe_future_clock_time("--until", "23:30", &now).unwrap();
         assert!(
             message.contains("2026-11-23 23:30") && message.contains("2026-11-24 23:30"),
@@ -204,7 +208,7 @@ mod tests {
 
     #[test]
     fn an_ambiguous_time_gets_its_readings() {
-        let now: Zoned = "2026-11-24T19:30:00+01:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-11-24T19:30:00+01:00[Europe/Berlin]".parse().unwrap();
         for (text, hint) in [
             ("01/02/2026 9:30", "write `2026-02-01 9:30` or `2026-01-02 9:30`"),
             ("6M ago", "write `6min ago` or `6mo ago`"),

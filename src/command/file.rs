@@ -173,7 +173,7 @@ fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()>
         return Ok(());
     }
 
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     for (path, entry, policy, chunks) in &file_infos {
         let node_name = |address| cluster.node_at(address).map(|n| n.name.clone());
         report::print_data(&report::files::render_file_chunks(

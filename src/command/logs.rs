@@ -109,7 +109,7 @@ impl LogSelection {
             ));
         }
 
-        let now = jiff::Zoned::now();
+        let now = jiff::ZonedDateTime::now();
         let time = |flag, text: &Option<String>| {
             text.as_deref()
                 .map(|t| time_args::parse_timestamp_with_warning(flag, t, &now))

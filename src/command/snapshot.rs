@@ -139,7 +139,7 @@ fn run_snapshot_create(
         }
         None => (
             path::join_path(directory, DEFAULT_SNAPSHOT_DIR),
-            candidate_snapshot_names(name, &jiff::Zoned::now()),
+            candidate_snapshot_names(name, &jiff::ZonedDateTime::now()),
         ),
     };
 
@@ -212,10 +212,10 @@ fn run_snapshot_create(
 ///
 /// There is only one, except during the second pass of the hour that repeats when clocks are set
 /// back. The other seconds of the same minute then follow as alternatives.
-fn candidate_snapshot_names(name: &[u8], now: &jiff::Zoned) -> Vec<Vec<u8>> {
+fn candidate_snapshot_names(name: &[u8], now: &jiff::ZonedDateTime) -> Vec<Vec<u8>> {
     let time = now.datetime();
     let is_repeated_hour = time
-        .to_zoned(now.time_zone().clone())
+        .to_zoned_datetime(now.time_zone().clone())
         .is_ok_and(|first| first.timestamp() != now.timestamp());
     let seconds =
         (0..if is_repeated_hour { 60 } else { 1 }).map(|later| (time.second() + later) % 60);
@@ -252,7 +252,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
         files::parse_paths(directory_args)?
     };
     let cluster = context.load_cluster()?;
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let mut snapshots = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
         let entries = files::lookup_paths(files, &directories)?;
         let mut current_level: Vec<(Vec<u8>, Inode)> =
@@ -326,7 +326,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
 /// Parses the timestamp at the end of a snapshot's name, and returns it in Unix seconds. It is in
 /// UTC if it ends with `Z`, and otherwise in the time zone of `now`. Returns `None` if the name has
 /// no valid timestamp.
-fn parse_snapshot_time(name: &[u8], now: &jiff::Zoned) -> Option<u32> {
+fn parse_snapshot_time(name: &[u8], now: &jiff::ZonedDateTime) -> Option<u32> {
     let zone = if name.ends_with(b"Z") { jiff::tz::TimeZone::UTC } else { now.time_zone().clone() };
     let name = name.strip_suffix(b"Z").unwrap_or(name);
 
@@ -336,7 +336,7 @@ fn parse_snapshot_time(name: &[u8], now: &jiff::Zoned) -> Option<u32> {
         .and_then(|at| std::str::from_utf8(&name[at..]).ok())?;
     let time = jiff::civil::DateTime::strptime(TIMESTAMP_SUFFIX_FORMAT, stamp)
         .ok()?
-        .to_zoned(zone)
+        .to_zoned_datetime(zone)
         .ok()?;
     time.timestamp().as_second().try_into().ok()
 }
@@ -544,7 +544,7 @@ mod tests {
 
     #[test]
     fn creation_time_is_parsed_from_the_name_or_unknown() {
-        let here: jiff::Zoned = "2026-12-24T00:00:00+01:00[Europe/Berlin]".parse().unwrap();
+        let here: jiff::ZonedDateTime = "2026-12-24T00:00:00+01:00[Europe/Berlin]".parse().unwrap();
         assert_eq!(parse_snapshot_time(b"db-2026-11-24-193000", &here), Some(1_795_545_000));
         assert_eq!(parse_snapshot_time(b"\xC4\xE3-2026-11-24-193000", &here), Some(1_795_545_000));
         for name in [
@@ -577,12 +577,12 @@ mod tests {
     #[test]
     fn long_name_is_truncated_at_a_character_boundary() {
         assert_eq!(
-            candidate_snapshot_names(&[b'x'; 255], &jiff::Zoned::now())[0].len(),
+            candidate_snapshot_names(&[b'x'; 255], &jiff::ZonedDateTime::now())[0].len(),
             MAX_NAME_LENGTH
         );
         let name = candidate_snapshot_names(
             format!("a{}", "文".repeat(84)).as_bytes(),
-            &jiff::Zoned::now(),
+            &jiff::ZonedDateTime::now(),
         )
         .remove(0);
         assert!(

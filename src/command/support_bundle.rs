@@ -55,7 +55,7 @@ pub struct SupportBundleArgs {
 /// Runs `mfsctl support-bundle`: collects the data of all nodes, writes it to a new `.tar.gz` file,
 /// and prints what is missing from it. Never overwrites an existing file.
 pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) -> Result<()> {
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let since = time_args::parse_timestamp_with_warning("--since", &args.since, &now)?;
     let cluster = context.load_cluster()?;
     let sanitize = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };

@@ -11,7 +11,7 @@ use std::ffi::OsString;
 use std::ops::ControlFlow;
 use std::os::unix::ffi::OsStrExt;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 use crate::cli::time_args;
 use crate::context::CommandContext;
@@ -94,7 +94,7 @@ pub struct DeletionWindowArgs {
 impl DeletionWindowArgs {
     /// Parses `--since` and `--until` into a range of deletion times, with relative times counted
     /// from `now`.
-    fn parse_window(&self, now: &Zoned) -> Result<DeletionTimeRange> {
+    fn parse_window(&self, now: &ZonedDateTime) -> Result<DeletionTimeRange> {
         let at = |flag: &str, text: &Option<String>| {
             text.as_ref()
                 .map(|t| time_args::parse_timestamp(flag, t, now).map(|t| t.as_second()))
@@ -115,7 +115,7 @@ impl DeletionWindowArgs {
     /// Parses the range by this machine's clock, and warns about a time of day that is still to
     /// come.
     fn parse_local_window(&self) -> Result<DeletionTimeRange> {
-        let now = Zoned::now();
+        let now = ZonedDateTime::now();
         for (flag, text) in self.given_times() {
             time_args::parse_timestamp_with_warning(flag, text, &now)?;
         }
@@ -124,7 +124,7 @@ impl DeletionWindowArgs {
 
     /// Parses the range for a permanent deletion, which refuses a time of day that is still to
     /// come.
-    fn parse_unambiguous_window(&self, now: &Zoned) -> Result<DeletionTimeRange> {
+    fn parse_unambiguous_window(&self, now: &ZonedDateTime) -> Result<DeletionTimeRange> {
         match self
             .given_times()
             .find_map(|(flag, text)| time_args::describe_future_clock_time(flag, text, now))
@@ -185,7 +185,7 @@ fn is_pasted_option(arg: &str) -> bool {
 fn window_by_master_clock(
     operation: &mut Operation,
     local_window: DeletionTimeRange,
-    parse_window: &dyn Fn(&Zoned) -> Result<DeletionTimeRange>,
+    parse_window: &dyn Fn(&ZonedDateTime) -> Result<DeletionTimeRange>,
 ) -> Result<DeletionTimeRange> {
     if local_window.since.is_none() && local_window.until.is_none() {
         return Ok(local_window);

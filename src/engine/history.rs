@@ -167,7 +167,7 @@ fn parse_last_entry(line: &[u8]) -> Option<JournalEntry> {
 }
 
 /// Generates a run id from the time in seconds and a random suffix.
-pub fn new_run_id(now: &jiff::Zoned) -> String {
+pub fn new_run_id(now: &jiff::ZonedDateTime) -> String {
     format!("{}-{:04x}", now.strftime("%Y%m%dT%H%M%S"), rand::random::<u16>())
 }
 

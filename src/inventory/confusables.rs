@@ -111,8 +111,8 @@ pub fn find_confusables(text: &str) -> Vec<ConfusableChar> {
                 Some(_) => {}
                 None if c == '#' && starts => break,
                 None if (c == '"' || c == '\'') && starts => quote = Some(c),
-                // Between a value and a comment, a tab is as good as a space.
-                None if c == '\t' && before.is_some_and(|b| b != ':') => {}
+                // Before a value or a comment, a tab is as good as a space.
+                None if c == '\t' && before.is_some() => {}
                 None => first = first.or_else(|| Some((column, describe_confusable(c)?))),
             }
             before = Some(c);

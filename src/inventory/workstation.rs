@@ -2,6 +2,7 @@
 //! that does I/O. Start with [`SecretResolver`] and [`read_inventory_file`].
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -140,20 +141,15 @@ impl SecretResolver {
                 line.starts_with(b"-> ") && !String::from_utf8_lossy(line).contains("-grease")
             })
             .count();
-        let mut recipients: Vec<age::x25519::Recipient> = Vec::new();
 
+        // The files may also contain old or unrelated keys, and one key may be in two files.
+        let mut keys = BTreeSet::new();
         for path in &self.age_identities {
             let text = read_identity_file(path).map_err(|e| unable(e.to_string()))?;
-            // The files may also contain old or unrelated keys, and one key may be in two files.
-            for identity in
-                text.lines().filter_map(|line| line.parse::<age::x25519::Identity>().ok())
-            {
-                let recipient = identity.to_public();
-                if can_decrypt(&identity, armoured) && !recipients.contains(&recipient) {
-                    recipients.push(recipient);
-                }
-            }
+            keys.extend(text.lines().map(str::to_owned));
         }
+        let recipients: Vec<AgeRecipient> =
+            keys.iter().filter_map(|key| recipient_if_reader(key, armoured)).collect();
 
         if readers != recipients.len() {
             let given = recipients.len();
@@ -167,6 +163,19 @@ impl SecretResolver {
     }
 }
 
+/// The public key of an age identity, of any type.
+type AgeRecipient = Box<dyn age::Recipient + Send>;
+
+/// Returns the public key for a line of an identity file, if that line is a key that can decrypt
+/// the armoured ciphertext.
+fn recipient_if_reader(line: &str, armoured: &str) -> Option<AgeRecipient> {
+    let file = age::IdentityFile::from_buffer(line.as_bytes()).ok()?;
+    let recipient = file.to_recipients().ok()?.pop()?;
+    let identity = file.into_identities().ok()?.pop()?;
+
+    can_decrypt(identity.as_ref(), armoured).then_some(recipient)
+}
+
 /// Returns whether `identity` can decrypt the armoured ciphertext.
 fn can_decrypt(identity: &dyn age::Identity, armoured: &str) -> bool {
     let decryptor =
@@ -175,10 +184,11 @@ fn can_decrypt(identity: &dyn age::Identity, armoured: &str) -> bool {
 }
 
 /// Encrypts a secret for the given recipients as armoured age ciphertext.
-fn encrypt_armoured(recipients: &[age::x25519::Recipient], secret: &str) -> Result<String, String> {
-    let encryptor =
-        age::Encryptor::with_recipients(recipients.iter().map(|r| r as &dyn age::Recipient))
-            .map_err(|e| e.to_string())?;
+fn encrypt_armoured(recipients: &[AgeRecipient], secret: &str) -> Result<String, String> {
+    let encryptor = age::Encryptor::with_recipients(
+        recipients.iter().map(|r| r.as_ref() as &dyn age::Recipient),
+    )
+    .map_err(|e| e.to_string())?;
     let armour = age::armor::ArmoredWriter::wrap_output(Vec::new(), age::armor::Format::AsciiArmor)
         .map_err(|e| e.to_string())?;
     let mut writer = encryptor.wrap_output(armour).map_err(|e| e.to_string())?;
@@ -517,17 +527,35 @@ pub fn is_readable_by_others(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use age::secrecy::ExposeSecret;
+    use age::secrecy::{ExposeSecret, SecretString};
 
     use super::*;
 
     #[test]
-    fn reencryption_covers_all_recipients_or_fails() {
+    #[expect(deprecated, reason = "age-keygen creates X25519 keys by default")]
+    fn reencryption_covers_all_x25519_recipients_or_fails() {
+        assert_reencryption_covers_all_recipients_or_fails(|| {
+            let identity = age::x25519::Identity::generate();
+            (identity.to_string(), Box::new(identity.to_public()))
+        });
+    }
+
+    #[test]
+    fn reencryption_covers_all_post_quantum_recipients_or_fails() {
+        assert_reencryption_covers_all_recipients_or_fails(|| {
+            let identity = age::pq::Identity::generate();
+            (identity.to_string(), Box::new(identity.to_public()))
+        });
+    }
+
+    fn assert_reencryption_covers_all_recipients_or_fails(
+        generate_key_pair: fn() -> (SecretString, AgeRecipient),
+    ) {
         let dir = tempfile::tempdir().unwrap();
         let [mine, colleague, _] = ["mine", "colleague", "earlier"].map(|name| {
-            let identity = age::x25519::Identity::generate();
-            std::fs::write(dir.path().join(name), identity.to_string().expose_secret()).unwrap();
-            identity.to_public()
+            let (identity, recipient) = generate_key_pair();
+            std::fs::write(dir.path().join(name), identity.expose_secret()).unwrap();
+            recipient
         });
         let given = |names: &[&str]| {
             let age_identities = names.iter().map(|name| dir.path().join(name)).collect();

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use moosefs::protocol::ClassFulfillment;
 use moosefs::protocol::files::{
     ChunkCopies, ChunkCopy, CopyHistogram, CopyState, DirStats, DirectoryEntry, QuotaState,
@@ -18,9 +18,9 @@ use crate::files::trash::SelectedTrashFile;
 use crate::plural::format_count;
 
 /// Formats a Unix time from the master as date and time in the time zone of `zone`.
-pub fn format_master_time(seconds: u32, zone: &Zoned) -> String {
+pub fn format_master_time(seconds: u32, zone: &ZonedDateTime) -> String {
     let at = jiff::Timestamp::from_second(i64::from(seconds))
-        .map(|t| t.to_zoned(zone.time_zone().clone()));
+        .map(|t| t.to_zoned_datetime(zone.time_zone().clone()));
     at.map_or_else(|_| "-".to_owned(), |t| t.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 
@@ -36,7 +36,7 @@ pub fn format_short_duration(seconds: u64) -> String {
 
 /// Renders deleted files, one per line, with the time until each expires. It is not a table,
 /// because one with a hundred thousand rows would be slow and unreadable.
-pub fn render_trash_list(files: &[SelectedTrashFile], now: &Zoned) -> String {
+pub fn render_trash_list(files: &[SelectedTrashFile], now: &ZonedDateTime) -> String {
     let mut out = String::new();
     for SelectedTrashFile { file, .. } in files {
         let left = file.expires_at().saturating_sub(now.timestamp().as_second().unsigned_abs());
@@ -194,7 +194,7 @@ pub fn render_file_chunks(
     policy: Option<&StoragePolicy>,
     chunks: &[ChunkCopies],
     node_name: &dyn Fn(Ipv4Addr) -> Option<String>,
-    zone: &Zoned,
+    zone: &ZonedDateTime,
     color: bool,
 ) -> String {
     let attr = &entry.attr;

@@ -33,7 +33,11 @@ pub fn format_local_time(unix_seconds: u64) -> String {
         i64::try_from(unix_seconds).ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
     moment.map_or_else(
         || unix_seconds.to_string(),
-        |t| t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string(),
+        |t| {
+            t.to_zoned_datetime(jiff::tz::TimeZone::system())
+                .strftime("%Y-%m-%d %H:%M:%S %Z")
+                .to_string()
+        },
     )
 }
 

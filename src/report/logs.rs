@@ -54,7 +54,8 @@ impl<'a> LogFormatter<'a> {
 
     /// Formats an already masked `message` as text, prefixed with its time and node.
     fn format_as_text(&self, node: &str, line: &NodeLogLine, message: &str) -> String {
-        let time = Timestamp::from_microsecond(line.time).map(|t| t.to_zoned(self.zone.clone()));
+        let time =
+            Timestamp::from_microsecond(line.time).map(|t| t.to_zoned_datetime(self.zone.clone()));
         let time =
             time.map_or_else(|_| "?".to_owned(), |t| t.strftime("%m-%d %H:%M:%S%.3f").to_string());
         let paint = |code: &str, text: &str| {

@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use moosefs::protocol::files::{
     DirectoryEntry, FileSystemSession, FilesError, InodeKind, MasterStatus, SessionKind,
 };
@@ -237,7 +237,7 @@ fn open_session<'a>(
 ///
 /// Masters before 3.0.117 do not report their time, so the clock of a node through which they are
 /// reached is used instead.
-pub fn query_master_time(operation: &mut Operation) -> Result<Zoned> {
+pub fn query_master_time(operation: &mut Operation) -> Result<ZonedDateTime> {
     let master_clock_us = with_operation_session(operation, RequiredAccess::Trash, |files| {
         Ok(files.query_master_report()?.info.clock_us)
     })?;
@@ -256,7 +256,7 @@ pub fn query_master_time(operation: &mut Operation) -> Result<Zoned> {
     let seconds =
         master_clock_us.and_then(|us| i64::try_from(us / 1_000_000).ok()).or_else(node_clock);
     let now = seconds.and_then(|s| Timestamp::from_second(s).ok());
-    now.map(|t| t.to_zoned(TimeZone::system()))
+    now.map(|t| t.to_zoned_datetime(TimeZone::system()))
         .ok_or_else(|| Error::failed("neither the master nor a node reports its time"))
 }
 

@@ -90,7 +90,7 @@ impl<'a> Operation<'a> {
             monitor,
             masker,
             interrupt,
-            run_id: history::new_run_id(&jiff::Zoned::now()),
+            run_id: history::new_run_id(&jiff::ZonedDateTime::now()),
             changed: false,
             summarizes_plans: false,
             started_at: Instant::now(),
@@ -397,7 +397,7 @@ pub fn ensure_no_unfinished_conversion(command_name: &str, state: &ClusterState)
 
 /// Describes this run for other operators who find the lock taken.
 fn describe_lock_holder(command_name: &str) -> String {
-    let since = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
+    let since = jiff::ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
     format!("{}, {command_name}, since {since}, pid {}", operator_identity(), std::process::id())
 }
 

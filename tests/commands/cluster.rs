@@ -149,14 +149,12 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
     let volume = 536_870_912;
     let scripts: &[&'static str] = if newer { &["m1", "m2"] } else { &[] };
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
+    let has_active_master = newer
+        || labelled
+        || matches!(words[0], "" | "slow" | "overtaken" | "warm" | "reboot" | "new");
     let state = Arc::new(Mutex::new(FakeClusterState {
         newer,
-        active: Some("m1").filter(|_| {
-            words[0].is_empty()
-                || newer
-                || labelled
-                || matches!(words[0], "slow" | "overtaken" | "warm" | "reboot" | "new")
-        }),
+        active: has_active_master.then_some("m1"),
         survivor_disk_state,
         is_warm: words[0] == "warm",
         is_split: words[0] == "unmountable",

@@ -70,8 +70,13 @@ fn log_message(message: &str) {
 
 /// Prints a command's `output` to standard output, and returns `status` as an exit code.
 fn print_with_status((output, status): (String, u8)) -> ExitCode {
-    let _ = writeln!(std::io::stdout(), "{}", output.trim_end());
+    print_output(&output);
     ExitCode::from(status)
+}
+
+/// Prints a command's `output` to standard output, and ignores a write error.
+fn print_output(output: &str) {
+    let _ = writeln!(std::io::stdout(), "{}", output.trim_end());
 }
 
 /// Reports a refusal or a failure to the journal and to the caller's standard error, and returns

@@ -289,8 +289,8 @@ impl Visit<'_> for ConditionFinder {
     }
 
     fn visit_arm(&mut self, arm: &syn::Arm) {
-        if let Some((_, guard)) = &arm.guard {
-            self.add_condition(guard);
+        if let syn::Pat::Guard(pattern) = &arm.pat {
+            self.add_condition(&pattern.guard);
         }
         self.visit_expr(&arm.body);
     }

@@ -3,7 +3,7 @@
 //! An older master sends the witnesses no context, has no disk position, and neither asks nor
 //! answers its peer. The releases before the node program also lack part of the core's state.
 
-use crate::{Simulation, WITNESS_COUNT};
+use crate::Simulation;
 
 impl Simulation {
     /// Creates the cluster and the schedule of `seed` in the middle of an upgrade. The seed also
@@ -14,8 +14,8 @@ impl Simulation {
         let choices = if is_shell { 2 } else { 3 };
         simulation.is_legacy_master = [0, 1].map(|node| node == seed % choices);
         simulation.is_legacy_shell = is_shell;
-        for number in 0..WITNESS_COUNT {
-            simulation.witnesses[number].is_legacy = (seed / choices) >> number & 1 == 1;
+        for (number, witness) in simulation.witnesses.iter_mut().enumerate() {
+            witness.is_legacy = (seed / choices) >> number & 1 == 1;
         }
         simulation
     }

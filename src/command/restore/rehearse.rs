@@ -68,7 +68,7 @@ pub fn rehearse_restore(
     report::print_message(&summary);
     let run_id = format!(
         "rehearsal-{}-{}",
-        history::new_run_id(&jiff::Zoned::now()).replace([':', '.', '_'], "-"),
+        history::new_run_id(&jiff::ZonedDateTime::now()).replace([':', '.', '_'], "-"),
         std::process::id()
     );
     let stops_at_version = args.before_change.is_some();

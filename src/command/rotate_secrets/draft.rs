@@ -390,6 +390,7 @@ nodes:
 "#;
 
     impl InventoryFixture {
+        #[expect(deprecated, reason = "age-keygen creates X25519 keys by default")]
         fn new() -> Self {
             let files = Self(tempfile::tempdir().unwrap());
             fs::create_dir(files.0.path().join("secrets")).unwrap();
@@ -538,6 +539,7 @@ nodes:
     }
 
     #[test]
+    #[expect(deprecated, reason = "age-keygen creates X25519 keys by default")]
     fn secrets_that_cannot_be_rewritten_are_refused() {
         let files = InventoryFixture::new();
         let text = files.read("i.yaml");

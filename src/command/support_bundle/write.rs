@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 
 use super::collect::{ClusterSupportData, NodeSupportData};
@@ -37,7 +37,7 @@ struct SupportBundleWriter<'a> {
 pub fn write_support_bundle(
     path: &Path,
     root: &str,
-    now: &Zoned,
+    now: &ZonedDateTime,
     cluster: &Cluster,
     collected: &ClusterSupportData,
 ) -> Result<BundleManifest, ArchiveError> {
@@ -348,7 +348,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("b.tar.gz");
         let contents =
-            write_support_bundle(&path, "root", &Zoned::now(), &cluster, &collected).unwrap();
+            write_support_bundle(&path, "root", &ZonedDateTime::now(), &cluster, &collected)
+                .unwrap();
         let files = unpack_bundle(&path);
         let unknown = [
             "an old one",

@@ -77,7 +77,7 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
     let (row_sender, row_receiver) = mpsc::channel::<String>();
     let printer =
         threads::spawn(move || row_receiver.iter().all(|part| report::stream_text(&part)));
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let mut totals = (0, 0);
     let result = scan_trash(&mut operation, &patterns, window, &mut |_, matches, _| {
         totals = (totals.0 + matches.len(), totals.1 + total_length(&matches));

@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use moosefs::protocol::files::{Inode, MasterStatus};
 use serde_json::json;
 
@@ -119,7 +119,7 @@ fn parse_age(text: &str) -> ValueResult<u32> {
 
 /// Returns the window of files that were deleted at least `age_seconds` before `now`. An age of 0
 /// selects all files.
-fn window_older_than(now: &Zoned, age_seconds: u32) -> DeletionTimeRange {
+fn window_older_than(now: &ZonedDateTime, age_seconds: u32) -> DeletionTimeRange {
     DeletionTimeRange {
         since: None,
         until: (age_seconds > 0).then(|| now.timestamp().as_second() - i64::from(age_seconds)),
@@ -133,11 +133,11 @@ fn window_older_than(now: &Zoned, age_seconds: u32) -> DeletionTimeRange {
 fn confirm_and_purge(
     context: &CommandContext,
     patterns: &[TrashPattern],
-    parse_window: &dyn Fn(&Zoned) -> Result<DeletionTimeRange>,
+    parse_window: &dyn Fn(&ZonedDateTime) -> Result<DeletionTimeRange>,
     yes: bool,
 ) -> Result<bool> {
     // Report invalid times before any node is contacted.
-    let local_window = parse_window(&Zoned::now())?;
+    let local_window = parse_window(&ZonedDateTime::now())?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let master_window = window_by_master_clock(&mut operation, local_window, parse_window)?;
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn ages_count_from_the_time_that_is_given() {
-        let now: Zoned = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
         let noon = now.timestamp().as_second();
         assert_eq!(window_older_than(&now, 3600).until, Some(noon - 3600));
         assert_eq!(window_older_than(&now, 0).until, None, "also what is deleted in this second");

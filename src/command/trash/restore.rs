@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::IsTerminal;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use moosefs::protocol::InodeLocation;
 use moosefs::protocol::files::{
     FileSystemSession, FilesError, MAX_TRASH_PATH_LENGTH, MasterStatus, TrashFile,
@@ -134,7 +134,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
 
     let mut restores = plan_file_restores(&matches, to.as_deref(), into);
     let spread_warning = if local_window.since.is_none() {
-        deletion_spread_warning(&matches, &Zoned::now())
+        deletion_spread_warning(&matches, &ZonedDateTime::now())
     } else {
         None
     };
@@ -190,7 +190,7 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
 ///
 /// After the restore, nobody could tell which of them were deleted on purpose. Those may be the
 /// earliest ones, or the latest ones from before the accident was noticed.
-fn deletion_spread_warning(matches: &[SelectedTrashFile], now: &Zoned) -> Option<String> {
+fn deletion_spread_warning(matches: &[SelectedTrashFile], now: &ZonedDateTime) -> Option<String> {
     const MAX_SINGLE_DELETION_SECONDS: u32 = 3600;
     let deleted = || {
         matches
@@ -622,7 +622,7 @@ mod tests {
 
     #[test]
     fn deletions_over_an_hour_apart_cause_a_warning() {
-        let now: Zoned = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
         let last = u32::try_from(now.timestamp().as_second()).unwrap();
         let warning_for = |age: u32| {
             deletion_spread_warning(

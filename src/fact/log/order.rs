@@ -35,7 +35,7 @@ pub fn count_misordered_lines(lines: &[(usize, i64)], clocks: &[ClockOffset]) ->
             .any(|(other, t)| other != *node && t.is_some_and(|t| t > middle + clock.uncertainty));
         count += usize::from(behind);
         if let Some(slot) = latest.get_mut(*node) {
-            *slot = Some(slot.map_or(f64::MIN, |t| t).max(middle - clock.uncertainty));
+            *slot = Some(slot.unwrap_or(f64::MIN).max(middle - clock.uncertainty));
         }
     }
     count

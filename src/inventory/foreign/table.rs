@@ -103,7 +103,7 @@ fn has_address(text: &str) -> bool {
 }
 
 fn separator_of(header: &str) -> Option<u8> {
-    [b'\t', b';', b'|', b','].into_iter().find(|separator| header.as_bytes().contains(separator))
+    b"\t;|,".iter().copied().find(|separator| header.as_bytes().contains(separator))
 }
 
 fn is_heading(cell: &str) -> bool {

@@ -81,7 +81,7 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
                 .any(|job| job.name == name)
                 .then(|| run_job(context, name))
                 .transpose()?;
-            crate::print_with_status((serde_json::to_string(&result)?, 0));
+            crate::print_output(&serde_json::to_string(&result)?);
             Ok(())
         }),
         (JobsCommand::SetPause, &[pause]) => {
@@ -91,7 +91,7 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
             let lines = context
                 .own_jobs()
                 .map(|job| format!("{:18} {}, {}\n", job.name, job.description(), job.schedule));
-            crate::print_with_status((lines.collect(), 0));
+            crate::print_output(&lines.collect::<String>());
             Ok(())
         }),
         _ => return print_usage(),

@@ -295,7 +295,7 @@ impl MailServerState {
                         self.behaviour.rejected_recipients.iter().find(|(who, _)| *who == address);
                     let is_greylisted = self
                         .greylist_remaining
-                        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
+                        .try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
                         .is_ok();
                     match refused {
                         Some((_, words)) => write_reply(&mut stream, words)?,

@@ -389,7 +389,7 @@ impl SshLink {
     /// command, or if it accepts no input in time.
     pub fn send_line(&mut self, line: &str) -> Result<(), RemoteError> {
         if let Some(held) = &mut self.held_command {
-            held.outgoing.extend(line.bytes().chain([b'\n']));
+            held.outgoing.extend(line.bytes().chain(*b"\n"));
         }
         let deadline = Instant::now() + CHANNEL_TIMEOUT;
         loop {

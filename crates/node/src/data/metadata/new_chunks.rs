@@ -194,14 +194,10 @@ fn read_chunkservers_from_metadata(path: &Path) -> Option<BTreeSet<(Ipv4Addr, u1
     let mut content = Vec::new();
     file.seek(SeekFrom::Start(section.offset)).ok()?;
     file.take(section.length.min(1 << 20)).read_to_end(&mut content).ok()?;
-    content
-        .get(4..)?
-        .chunks_exact(13)
-        .map(|record| match *record {
-            [a, b, c, d, high, low, ..] => {
-                Some((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low])))
-            }
-            _ => None,
-        })
-        .collect()
+
+    let (records, _) = content.get(4..)?.as_chunks::<13>();
+    let chunkservers = records.iter().map(|&[a, b, c, d, high, low, ..]| {
+        (Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]))
+    });
+    Some(chunkservers.collect())
 }

@@ -62,7 +62,7 @@ pub fn local_time_zone() -> TimeZone {
 pub fn format_time(epoch: i64, zone: &TimeZone, format: &str) -> String {
     Timestamp::from_second(epoch)
         .unwrap_or_default()
-        .to_zoned(zone.clone())
+        .to_zoned_datetime(zone.clone())
         .strftime(format)
         .to_string()
 }
