@@ -59,6 +59,7 @@ fn other_encodings_give_the_same_cluster() {
         wide(&format!("\u{feff}{EXAMPLE}")),
         wide(EXAMPLE),
         swapped(EXAMPLE),
+        example_with("\nname: ", "\nname:\t").into_bytes(),
         swapped(&format!("\u{feff}{EXAMPLE}")),
         format!("\u{feff}{}", EXAMPLE.replace('\n', "\r\n")).into_bytes(),
     ] {
@@ -100,7 +101,7 @@ fn confusable_characters_are_reported_first_and_with_their_line() {
     for (old, new, expected) in [
         ("\nname: ", "\nname：", "'：' is not ':'\n  hint: type the plain ':'"),
         ("\nname: ", "\nname:\u{a0}", "a special space character (U+00A0)"),
-        ("\nname: ", "\nname:\t", "a tab"),
+        ("\nname: ", "\n\tname: ", "a tab"),
         ("\nname: ", "\nname: \u{200b}", "an invisible character (U+200B)"),
         ("\nname: ", "\nname: “", "'“' is not '\"'"),
     ] {
