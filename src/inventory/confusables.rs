@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn confusables_are_found_outside_quotes_and_comments() {
-        let text = "name：prod  # a：b\nvip: \"a，b\"\n  a:\u{a0}1\nb: [x，y]\nuser: 张伟\nc:\t1\n";
+        let text = "name：prod  # a：b\nvip: \"a，b\"\n  a:\u{a0}1\nb: [x，y]\nuser: 张伟\n\tc: 1\nd:\t1\n";
         let places: Vec<String> = find_confusables(text)
             .into_iter()
             .map(|s| format!("{}:{} {}", s.line, s.column, s.description))
@@ -168,7 +168,7 @@ mod tests {
                 "1:5 '：' is not ':'",
                 "3:5 a special space character (U+00A0)",
                 "4:6 '，' is not ','",
-                "6:3 a tab"
+                "6:1 a tab"
             ]
         );
 
