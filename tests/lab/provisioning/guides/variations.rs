@@ -76,6 +76,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("inventory_that_differs_from_the_cluster_is_refused", |w| {
         w.sh("cl1", "mkdir /mnt/own && mfsmount /mnt/own -o mfsioretries=1000,nosuid,nodev");
         w.sh("m1", "echo 'VENDOR_TUNING = 7' >>/etc/mfs/mfsmaster.cfg");
+        // The last scenario waits for mfsmaster's next check of all chunks.
+        w.sh("m1", "echo 'CHUNKS_LOOP_MIN_TIME = 60' >>/etc/mfs/mfsmaster.cfg");
         assert_eq!(discover(w), []);
 
         edit_inventory(w, &format!(", password: \"md5 {DIGEST}\""), "");
@@ -129,6 +131,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         for node in MASTERS.into_iter().chain(CHUNKSERVERS) {
             w.sh(node, "grep -q ^AUTH_CODE /etc/mfs/mfsmaster.cfg /etc/mfs/mfschunkserver.cfg");
         }
+
+        // A chunkserver has missed a write while it reconnected. mfsmaster replaces its replica
+        // only if nobody is writing to that chunk.
+        w.sh("cl1", "touch /root/stop");
         assert_nothing_is_lost(w);
     }),
 ];
