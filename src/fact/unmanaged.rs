@@ -1177,6 +1177,11 @@ mod tests {
                       master_sesflags: 0\n";
 
         mount.write(".params", params);
+        mount.write("sustained/file", "A directory of this name does not make it the trash.");
+        proc.write("5/exe", "\0mfsmaster: %s\n\0");
+        assert_eq!(discover(), None, "reading the file can crash 3.0.104 to 3.0.113");
+
+        proc.write("5/exe", "\0mfsmaster: %s\n\0moosefs_mount_version: %s\n\0");
         let found = discover().unwrap();
         assert_eq!(
             (found.master.as_str(), found.mount.port, found.mount.folder.as_str()),

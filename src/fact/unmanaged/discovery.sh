@@ -22,8 +22,9 @@ for p in /proc/[0-9]*; do
   case $n:$a in
   'mfsmount:mfsmount (mounted on: '*)
     m=${a#*: }
-    bounded 3 sed -E -e '/\(not defined\)$/d' -e 's/^(mfspassword|mfsmd5pass): .*/mfsmd5pass: /' -e 's/^/param /' "${m%)}/.params" ||
-      if bounded 3 test -d "${m%)}/sustained"; then
+    { LC_ALL=C grep -aqs moosefs_mount_version "$p/exe" &&
+      bounded 3 sed -E -e '/\(not defined\)$/d' -e 's/^(mfspassword|mfsmd5pass): .*/mfsmd5pass: /' -e 's/^/param /' "${m%)}/.params"; } ||
+      if bounded 3 test -d "${m%)}/sustained" && bounded 3 test ! -e "${m%)}/.params"; then
         echo 'param mfsmeta: TRUE'
         bounded 3 test -d "${m%)}/trash/000" || echo 'param mfsflattrash: TRUE'
       fi
