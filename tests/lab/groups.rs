@@ -38,6 +38,15 @@ const SEVEN_NODES: &str = inventory!("seven-nodes");
 
 const START: &[LabScenario] = &[("a_provisioned_cluster_starts", LabWorld::start_cluster)];
 
+/// Creates a group that builds the runbook's pair with its keepalived. It is timed, because that
+/// keepalived gives up the virtual IP for good if one run of its check script takes three seconds.
+const fn runbook_group(
+    name: &'static str,
+    sequence: &'static [&'static [LabScenario]],
+) -> ScenarioGroup {
+    ScenarioGroup::new(name, inventory!("adopt"), sequence).timed()
+}
+
 pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("smoke", SEVEN_NODES, &[chaos::SMOKE_SCENARIOS]).timed(),
     // Provisioning
@@ -64,31 +73,16 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("inventory-changes", inventory!("changed"), &[inventory_changes::SCENARIOS]),
     ScenarioGroup::new("renamed-nodes", SMALL, &[renamed_nodes::SCENARIOS]),
     ScenarioGroup::new("cluster-removal", SMALL, &[cluster_removal::SCENARIOS]).timed(),
-    ScenarioGroup::new(
+    runbook_group(
         "adopt",
-        inventory!("adopt"),
         &[adopt::DISCOVERY_SCENARIOS, adopt::VARIANT_SCENARIOS, adopt::SCENARIOS],
-    )
-    .timed(),
-    ScenarioGroup::new(
-        "adopt-in-mount-point",
-        inventory!("adopt"),
-        &[adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS],
-    )
-    .variant(adopt::METADATA_IN_MOUNT_POINT)
-    .timed()
-    .in_every_command(),
-    ScenarioGroup::new(
-        "adopt-drbd",
-        inventory!("adopt"),
-        &[adopt::DISCOVERY_SCENARIOS, adopt_drbd::SCENARIOS],
     ),
-    ScenarioGroup::new(
-        "adopt-moosefs-4",
-        inventory!("adopt"),
-        &[adopt::DISCOVERY_SCENARIOS, adopt_plain::SCENARIOS],
-    )
-    .variant(adopt::PLAIN_MOOSEFS_4),
+    runbook_group("adopt-in-mount-point", &[adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS])
+        .variant(adopt::METADATA_IN_MOUNT_POINT)
+        .in_every_command(),
+    runbook_group("adopt-drbd", &[adopt::DISCOVERY_SCENARIOS, adopt_drbd::SCENARIOS]),
+    runbook_group("adopt-moosefs-4", &[adopt::DISCOVERY_SCENARIOS, adopt_plain::SCENARIOS])
+        .variant(adopt::PLAIN_MOOSEFS_4),
     ScenarioGroup::new(
         "adopt-pacemaker",
         inventory!("adopt-managers"),
@@ -410,11 +404,9 @@ pub const GROUPS: &[ScenarioGroup] = &[
         &[ubuntu_tools::SETUP, ubuntu_tools::SCENARIOS],
     )
     .variant("forky"),
-    ScenarioGroup::new(
+    runbook_group(
         "ubuntu-tools-adopt",
-        inventory!("adopt"),
         &[ubuntu_tools::SETUP, adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS],
     )
-    .variant("trixie")
-    .timed(),
+    .variant("trixie"),
 ];

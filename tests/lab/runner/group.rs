@@ -14,7 +14,8 @@ pub struct ScenarioGroup {
     pub inventory: &'static str,
     /// Distinguishes groups that have the same scenarios. They read it from `LabWorld::variant`.
     pub variant: &'static str,
-    /// Whether a scenario asserts a duration, so that no other lab may run at the same time.
+    /// Whether a scenario asserts a duration or depends on a short timeout, so that no other lab may
+    /// run at the same time.
     pub is_timed: bool,
     /// An environment variable that must name files from outside the project.
     pub required_variable: Option<&'static str>,
