@@ -1,8 +1,7 @@
 //! Reads inventory files and secrets on the operator's machine. It is the only part of `inventory`
 //! that does I/O. Start with [`SecretResolver`] and [`read_inventory_file`].
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};

@@ -107,12 +107,12 @@ pub fn discovery_probe() -> ShellProbe {
 /// recognised by its directories. A program's built-in configuration directory is taken from one of
 /// its messages, because running a program that any user may have started is not safe.
 ///
-/// Reading `.params` can crash mfsmount 3.0.104 to 3.0.113. It is therefore read only if the running
-/// program contains `moosefs_mount_version`, a line of that file that came with the fix.
-///
 /// The second lists configuration files, including custom scripts that keepalived, cron or the boot
 /// process call; such a script may be on a mount that hangs. The third lists the master's host
 /// names with their addresses.
+///
+/// Reading `.params` can crash mfsmount 3.0.104 to 3.0.113. It is therefore read only if the running
+/// program contains `moosefs_mount_version`, a line of that file that came with the fix.
 pub(super) const SCRIPT: &str = include_str!("discovery.sh");
 
 /// Parses the output of [`discovery_probe`]. Configuration files named on the daemons' command
