@@ -28,8 +28,19 @@ pub fn protect_this_process() {
 
 /// Removes the exemption from the OOM killer that a child process has inherited. Memory locks are
 /// not inherited.
+///
+/// A process that the child has already forked stays exempt. A program that is started through
+/// another one, such as `timeout`, therefore needs [`oom_score_prefix`].
 pub fn unprotect_child(child: &Child) {
     if IS_EXEMPT_FROM_OOM_KILLER.load(Ordering::Relaxed) {
         let _ = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0\n");
     }
+}
+
+/// Returns the words that go in front of a command line to run it with `score` as its
+/// `oom_score_adj`, as far as the machine permits. The score is set before the program starts, so
+/// all of its processes inherit it.
+pub fn oom_score_prefix(score: i16) -> [String; 4] {
+    let script = format!(r#"echo {score} 2>/dev/null >/proc/self/oom_score_adj; exec "$@""#);
+    ["/bin/sh".to_owned(), "-c".to_owned(), script, "mfs-ha".to_owned()]
 }

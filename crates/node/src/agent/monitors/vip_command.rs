@@ -15,6 +15,7 @@ use node_files::ha;
 
 use crate::host::alert::{AlertSeverity, raise_alert};
 use crate::host::files;
+use crate::host::memory_protection::oom_score_prefix;
 use crate::host::subprocess::run_cancellable;
 use crate::log_message;
 use crate::settings::HaSettings;
@@ -131,7 +132,9 @@ fn start_command(settings: &HaSettings, script: &Path, event: VipEvent) -> Optio
     // `timeout` ends a command that outlives this agent.
     let mut command = Command::new("timeout");
     command
-        .args(["-k", "2", &(settings.vip_command_timeout + 1).to_string(), "sh", "-e"])
+        .args(["-k", "2", &(settings.vip_command_timeout + 1).to_string()])
+        .args(oom_score_prefix(0))
+        .args(["sh", "-e"])
         .arg(script)
         .envs([
             ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin"),
@@ -251,5 +254,17 @@ mod tests {
             ],
             [true, false, false]
         );
+    }
+
+    #[test]
+    fn the_command_does_not_inherit_the_oom_score_of_the_agent() {
+        let script = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&script, "cat /proc/self/oom_score_adj; exit 1").unwrap();
+        let settings = HaSettings::parse("NODE=a PEER=b VIP=10.0.0.1").unwrap();
+        // The agent's score is negative, but only a higher one can be set without privileges.
+        std::fs::write("/proc/self/oom_score_adj", "100").unwrap();
+
+        let running = start_command(&settings, script.path(), VipEvent::Gain).unwrap();
+        assert_eq!(running.thread.join().unwrap(), Err("0".to_owned()));
     }
 }

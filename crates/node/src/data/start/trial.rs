@@ -31,6 +31,7 @@ use crate::data::preload;
 use crate::host::disk_worker::DiskWorker;
 use crate::host::files;
 use crate::host::machine::{self, config, uptime_ms};
+use crate::host::memory_protection::{oom_score_prefix, unprotect_child};
 use crate::host::subprocess::run_with_timeout;
 use crate::log_message;
 use crate::settings::HaSettings;
@@ -452,14 +453,6 @@ fn supervise_trial_master(
     when_initialised: impl FnOnce(),
 ) -> Option<i32> {
     let trial_dir = trial_directory(settings);
-    // Make it the first victim if memory runs short. Processes that are forked from now on inherit
-    // that.
-    let raise_oom_score =
-        |process: i64| drop(fs::write(format!("/proc/{process}/oom_score_adj"), "1000\n"));
-    raise_oom_score(child.id().into());
-    find_trial_processes(&trial_dir)
-        .for_each(|process| raise_oom_score(process.as_raw_nonzero().get().into()));
-
     let deadline = uptime_ms() + TRIAL_TIMEOUT_MS;
     let exit_status = loop {
         match child.try_wait() {
@@ -497,13 +490,15 @@ pub fn enter_isolated_network(addresses: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts the trial's mfsmaster at the lowest priority.
+/// Starts the trial's mfsmaster at the lowest priority, and as the first victim if memory runs
+/// short.
 fn spawn_trial_master(trial_dir: &Path, command_prefix: &[String]) -> Result<Child, String> {
     let spawn = || {
         let output_file = create_private_file(&trial_dir.join("said"))?;
         // `timeout` ends it even if this program dies first.
         let mut master = Command::new("timeout");
-        master.args(["-s", "KILL", "120", "nice", "-n", "19"]).args(command_prefix);
+        master.args(["-s", "KILL", "120"]).args(oom_score_prefix(1000));
+        master.args(["nice", "-n", "19"]).args(command_prefix);
         master.args(["./mfs-trial", "-c"]).arg(trial_dir.join("cfg")).args(["-f", "start"]);
         master
             .current_dir(trial_dir)
@@ -512,9 +507,7 @@ fn spawn_trial_master(trial_dir: &Path, command_prefix: &[String]) -> Result<Chi
             .stderr(output_file)
             .spawn()
     };
-    spawn()
-        .inspect(crate::host::memory_protection::unprotect_child)
-        .map_err(|reason| format!("it could not be started: {reason}"))
+    spawn().inspect(unprotect_child).map_err(|reason| format!("it could not be started: {reason}"))
 }
 
 /// Returns what the trial's mfsmaster has printed so far.

@@ -217,10 +217,19 @@ fn agent_repeats_the_trial_when_the_configuration_changes() {
 #[test]
 fn trial_has_the_lowest_priority_is_the_first_oom_victim_and_has_private_files() {
     let node = MasterSandbox::active_master();
-    let script = "until [ \"$(cat /proc/$$/oom_score_adj)\" = 1000 ]; do sleep 0.1; done; echo \
-                  \"error: $(nice) $(stat -c %a cfg said | xargs)\"";
+    let script = "echo error: $(nice) $(cat /proc/$$/oom_score_adj) $(stat -c %a cfg said)";
     node.write("bin/mfsmaster", &format!("#!/bin/sh\n{script}; exit 1\n"));
-    assert_eq!(run_trial(&node), (1, "mfsmaster would not start: error: 19 600 600\n".to_owned()));
+    // On a busy machine, `timeout` may fork before its parent can change its OOM score. This one
+    // discards such a change, so that its child never inherits it.
+    node.fake_program(
+        "timeout",
+        "sleep 0.5; echo 0 >/proc/self/oom_score_adj; PATH=/usr/bin:/bin exec timeout \"$@\"",
+    );
+    assert_eq!(
+        run_trial(&node),
+        (1, "mfsmaster would not start: error: 19 1000 600 600\n".to_owned())
+    );
+
     node.fake_program("ip", "echo 'Operation not permitted'; exit 2");
     assert_eq!(
         run_trial(&node),
