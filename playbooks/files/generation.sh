@@ -1,1 +1,1 @@
-# Generation of these scripts: 93
+# Generation of these scripts: 94
