@@ -25,7 +25,9 @@ exec /bin/mount "$@"
 END
 program in-moosefs <<'END'
 /opt/moosefs/mfsmount /run/moosefs -H 127.0.0.1 -o mfsnice=0 >/run/mfsmount.log 2>&1 || { cat /run/mfsmount.log; exit 1; }
-(cd /run/moosefs && sh -c "$1") && umount /run/moosefs
+(cd /run/moosefs && sh -c "$1") || exit
+# A new mount can be busy for a moment, because mfsmount calls stat on its own mount point.
+umount /run/moosefs 2>/dev/null || { sleep 2 && umount /run/moosefs; }
 END
 
 rm -rf /etc/mfs /var/lib/mfs /var/lib/mfsctl
