@@ -1537,6 +1537,30 @@ fn tenant_setup_waits_until_a_new_master_accepts_clients() {
     assert_eq!(run_script(refused), (false, 1, refused.to_owned()));
 }
 
+#[test]
+fn tenant_setup_detaches_its_mount_if_that_is_busy_and_fails_if_the_mount_stays() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
+    node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
+
+    let private = node.path("private").display().to_string();
+    let script = join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private);
+    let succeeds = |arguments: &[&str]| {
+        let mut command = node.command("sh");
+        command.args(["-c", &script, "mfsctl", "mfsmaster", "9421"]).args(arguments);
+        command.stdin(Stdio::null()).output().unwrap().status.success()
+    };
+
+    for arguments in [&["/shop", "", "", "", "", ""][..], &["--delete", "/shop"]] {
+        node.write_stub("umount", "#!/bin/sh\n[ \"$1\" = -l ] && rm \"$STATE/mounted\"\n");
+        assert!(succeeds(arguments), "{arguments:?}");
+        assert!(!node.path("mounted").exists(), "{arguments:?}");
+
+        node.write_stub("umount", "#!/bin/sh\nexit 32\n");
+        assert!(!succeeds(arguments), "{arguments:?}");
+    }
+}
+
 /// Programs that do not run as root may be working in it.
 #[test]
 fn a_directory_that_predates_its_tenant_keeps_its_permissions() {

@@ -12,9 +12,12 @@ shift 2
 private=/run/mfsctl-admin
 root=$private/mnt
 
+# A new mount can be busy for a moment, because mfsmount calls stat on its own mount point.
+unmount() { umount "$root" 2>/dev/null || umount -l "$root"; }
+
 leave() {
     if grep -qs " $root fuse" /proc/mounts; then
-        umount "$root" 2>/dev/null || umount -l "$root" || :
+        unmount || :
     fi
     rm -f "$private/mount.cfg" "$private/said"
     rmdir "$root" "$private" 2>/dev/null || :
@@ -113,7 +116,7 @@ grep -qs " $root fuse" /proc/mounts || {
 }
 if [ "${1:-}" = --delete ]; then
     rm -rf --one-file-system -- "$root$2"
-    umount "$root"
+    unmount
     exit
 fi
 while [ $# -ge 6 ]; do
@@ -141,4 +144,4 @@ while [ $# -ge 6 ]; do
     fi
     shift 6
 done
-umount "$root"
+unmount
