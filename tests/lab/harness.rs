@@ -604,15 +604,11 @@ impl LabWorld {
         self.wait_until(master, "grep -w starts /run/mfs-ha/tried", 300);
     }
 
-    /// Prints each node's DRBD state, addresses, failed units, last VRRP events and recent journal,
-    /// to explain a failure. For a node that does not answer, it prints the end of the console log.
+    /// Prints each node's state and recent journal, to explain a failure. For a node that does not
+    /// answer, it prints the end of the console log.
     pub fn print_node_diagnostics(&self) {
         for node in self.nodes() {
-            // Each command of the test is a login, so sshd's lines would crowd out all others.
-            let command = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; \
-                           journalctl -q -b -n 8 -t Keepalived_vrrp; \
-                           journalctl -b -n 2000 | grep -v '[ /]sshd' | tail -n 40";
-            let (code, text) = self.try_sh(node, command, 30);
+            let (code, text) = self.try_sh(node, include_str!("diagnostics.sh"), 30);
             eprintln!("---- {node} ({code})\n{text}");
 
             if code != 0
