@@ -1490,6 +1490,12 @@ fn an_old_master_reads_changed_exports_twice() {
     assert_eq!(reload("1"), (false, first));
 }
 
+/// Returns the script of the tenant setup, with its temporary mount under the sandbox's `private`.
+fn tenant_script(node: &NodeScriptSandbox) -> String {
+    let private = node.path("private").display().to_string();
+    join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private)
+}
+
 /// A master before 3.0.112 hangs up on new clients when it has just started. Any other error is
 /// final.
 #[test]
@@ -1509,8 +1515,7 @@ fn tenant_setup_waits_until_a_new_master_accepts_clients() {
                     exit 1; }\n";
     node.write_stub("mfsmount", &format!("{mfsmount}: >\"$STATE/mounted\"\n"));
 
-    let private = node.path("private").display().to_string();
-    let script = join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private);
+    let script = tenant_script(&node);
     let run_script = |first_error: &str| {
         fs::write(node.path("says"), first_error).unwrap();
         fs::write(node.path("tries"), "").unwrap();
@@ -1543,8 +1548,7 @@ fn tenant_setup_detaches_its_mount_if_that_is_busy_and_fails_if_the_mount_stays(
     node.write_stub("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
     node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
 
-    let private = node.path("private").display().to_string();
-    let script = join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private);
+    let script = tenant_script(&node);
     let succeeds = |arguments: &[&str]| {
         let mut command = node.command("sh");
         command.args(["-c", &script, "mfsctl", "mfsmaster", "9421"]).args(arguments);
@@ -1569,8 +1573,7 @@ fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
     node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
     node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
 
-    let script = join_scripts(TENANT_SCRIPTS);
-    let script = script.replace("/run/mfsctl-admin", &node.path("private").display().to_string());
+    let script = tenant_script(&node);
     let folder = |name: &str| node.path("private/mnt").join(name);
     for name in ["old", "given"] {
         fs::create_dir_all(folder(name)).unwrap();
@@ -1600,8 +1603,7 @@ fn a_storage_class_that_this_version_cannot_create_is_reported() {
     node.write_stub("mfssetsclass", "#!/bin/sh\necho \"$2: No such class\"\nexit 1\n");
     node.write_stub("mfsgetsclass", "#!/bin/sh\necho \"$1: 2\"\n");
 
-    let private = node.path("private").display().to_string();
-    let script = join_scripts(TENANT_SCRIPTS).replace("/run/mfsctl-admin", &private);
+    let script = tenant_script(&node);
 
     // This machine may have the tools of MooseFS 4.
     let script = script.replace("mfscreatesclass", "mfscreatesclass-of-4");
