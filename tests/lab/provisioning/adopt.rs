@@ -276,7 +276,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("node6", "rm -f /root/longest /root/stalls");
         w.sh("node2", "grep -x mfsmaster /proc/$(systemctl show -P MainPID moosefs-master)/comm");
         run_as_operator(w, &["failover", "--yes"], 600).assert_exit(0);
-        w.sh("node1", "journalctl -t mfsmaster | grep 'metadata.mfs is complete at version'");
+
+        // Only the final save writes metadata.mfs. The start calls it complete unless it has to
+        // release the lock of a write that was in progress.
+        w.sh(
+            "node1",
+            "journalctl -t mfsmaster | grep -E 'metadata: metadata\\.mfs (is complete )?at version'",
+        );
 
         let gap = longest_write_seconds(w);
         let adopted: f64 = w.sh("node6", "cat /root/adopted").trim().parse().unwrap();
