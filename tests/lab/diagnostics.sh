@@ -16,4 +16,19 @@ if master=$(pgrep -o -x mfsmaster) && cd "/proc/$master/cwd"; then
     echo "chunks that are locked in the saved metadata, at $(date +%s):"
     timeout 5 mfsmetadump metadata.mfs.back | grep -a '^CHUNK|' | grep -v '|t: *0|' | head
 fi
+
+# Nor does a client log a request that hangs or fails, so its processes and last operations are
+# printed. They are read in the background, because the mount may hang and its history has no end.
+if pgrep -x mfsmount >/dev/null; then
+    ps -N --ppid 2 -p 2 -o pid,ppid,stat,etimes,args | cut -c 1-110
+
+    findmnt -n -l -o TARGET -t fuse,fuse.mfs | head -n 3 | while read -r mount; do
+        history=$(mktemp) || break
+        timeout 2 cat "$mount/.ophistory" >"$history" 2>&1 </dev/null &
+        sleep 2
+        echo "the last operations in $mount, at $(date +%T):"
+        grep -av '^#' "$history" | tail -n 16
+        rm "$history"
+    done
+fi
 true
