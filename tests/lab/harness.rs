@@ -287,6 +287,11 @@ impl LabWorld {
         }
     }
 
+    /// Returns the operator's home directory, which lasts as long as the lab.
+    pub fn operator_home(&self) -> PathBuf {
+        std::env::temp_dir().join(format!("mfsctl-{}-home", self.name))
+    }
+
     /// Returns the inventory file from which the lab was created.
     pub fn inventory_path(&self) -> PathBuf {
         PathBuf::from(&self.inventory_file)
@@ -620,9 +625,11 @@ impl LabWorld {
         }
     }
 
-    /// Runs `mfsctl lab down`, ignoring its exit code.
+    /// Runs `mfsctl lab down`, ignoring its exit code. Also deletes the operator's home directory,
+    /// whose host keys and history would not match the next lab of this name.
     fn destroy_lab(&mut self) {
         self.lab = None;
+        let _ = fs::remove_dir_all(self.operator_home());
         let _ = self.mfsctl_with_inventory(
             &self.inventory_file.clone(),
             &["lab", "--name", &self.name.clone(), "down"],

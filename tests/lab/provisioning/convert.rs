@@ -11,9 +11,7 @@ use self::cluster::{
     assert_old_master_cannot_start, build_single_master_cluster, convert, mfsctl, serving_master,
     wait_until_healthy, write_inventory,
 };
-use super::unmanaged::{
-    PREFAULT_MEMORY, adopted_inventory_path, on_nodes_in_parallel, operator_home,
-};
+use super::unmanaged::{PREFAULT_MEMORY, adopted_inventory_path, on_nodes_in_parallel};
 use crate::LabScenario;
 use crate::chaos::many_files::add_files;
 
@@ -40,7 +38,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             cluster::ADDRESSES.map(|address| format!("root@{address}")).join(" "),
             adopted_inventory_path(w)
         );
-        let run = w.run_in_terminal(&operator_home(w), &line, r"m2\n172.16.7.47\n\n\n", 300);
+        let run = w.run_in_terminal(&w.operator_home(), &line, r"m2\n172.16.7.47\n\n\n", 300);
         println!("{}", run.stdout);
         run.assert_exit(0);
 

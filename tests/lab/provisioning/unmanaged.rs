@@ -1,6 +1,5 @@
 //! Helpers for tests that build a cluster without mfsctl, and then run mfsctl as its operator.
 
-use std::path::PathBuf;
 use std::process::Child;
 use std::thread;
 use std::time::Duration;
@@ -80,14 +79,9 @@ pub fn run_runbook_part(w: &LabWorld, node: &str, part: &str, seconds: u64) {
     assert_eq!(code, 0, "{node}: {part}: {output}");
 }
 
-/// Returns the operator's home directory, which is the same for every run on a lab that is kept.
-pub fn operator_home(w: &LabWorld) -> PathBuf {
-    std::env::temp_dir().join(format!("mfsctl-{}-home", w.name))
-}
-
 /// Returns the path of the inventory that `mfsctl adopt` writes.
 pub fn adopted_inventory_path(w: &LabWorld) -> String {
-    operator_home(w).join("adopted.yaml").display().to_string()
+    w.operator_home().join("adopted.yaml").display().to_string()
 }
 
 /// Runs mfsctl on the adopted inventory from inside the lab's network, with a timeout in seconds.
@@ -98,7 +92,7 @@ pub fn run_as_operator(w: &LabWorld, args: &[&str], seconds: u64) -> MfsctlRun {
 /// Starts mfsctl on the adopted inventory from inside the lab's network.
 pub fn spawn_as_operator(w: &LabWorld, args: &[&str]) -> Child {
     w.spawn_mfsctl_in_lab_network(
-        &operator_home(w),
+        &w.operator_home(),
         "  User root\n",
         &adopted_inventory_path(w),
         args,
