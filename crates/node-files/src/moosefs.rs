@@ -40,6 +40,17 @@ declare_files! {
         Chunkservers, Text, WithCluster;
     /// The settings of an instance that MooseFS's own template unit starts. `adopt` only reads them.
     TEMPLATE_INSTANCE_CFG = "/etc/mfs-*/mfschunkserver.cfg", Chunkservers, Shared, Operator;
+    /// The library that makes mfschunkserver acknowledge only what is on its disks.
+    CHUNK_COMMIT_LIBRARY = "/usr/local/lib/mfs-ha/chunk-commit.so",
+        Chunkservers, Program, WithCluster;
+    /// The result of the trial of that library with the installed mfschunkserver.
+    CHUNK_COMMIT_VERDICT = "/usr/local/lib/mfs-ha/chunk-commit-verdict",
+        Chunkservers, Text, WithCluster;
+    /// For each chunkserver, the environment that loads that library, and its counters.
+    CHUNK_COMMIT_RUN_DIR = "/run/mfs-chunk-commit", Chunkservers, Tree, Reboot;
+    /// One empty file for each chunk that is being written on a disk. They belong to the owner of
+    /// the disk.
+    WRITE_INTENTS = "**/.write-intents", Chunkservers, DaemonTree, WithData;
     /// The disk errors that `file repair --all` has dismissed, one id per line.
     DISMISSED_DISK_ERRORS = "/run/mfsctl-dismissed-disk-errors", Chunkservers, Text, Reboot;
     /// The replicas that `file repair` has saved on a disk. They belong to the owner of the disk.
