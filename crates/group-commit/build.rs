@@ -1,4 +1,4 @@
-//! Compiles this crate a second time, with `--cfg preload`, into the shared library that the crate
+//! Compiles this crate twice more, with `--cfg preload`, into the shared libraries that the crate
 //! embeds.
 
 use std::env;
@@ -8,6 +8,12 @@ use std::process::Command;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=src");
+    build_library("mfsmaster", "group-commit.so")?;
+    build_library("mfschunkserver", "chunk-commit.so")
+}
+
+/// Builds the library for `daemon`, whose name is set as a `cfg`.
+fn build_library(daemon: &str, file_name: &str) -> Result<(), Box<dyn Error>> {
     let target = env::var("TARGET")?;
 
     let mut rustc = Command::new(env::var("RUSTC")?);
@@ -17,6 +23,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         "--crate-type=cdylib",
         "--edition=2024",
         "--cfg=preload",
+        "--cfg",
+        daemon,
         "--target",
         &target,
     ]);
@@ -27,10 +35,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         "-Cstrip=symbols",
         "-Ctarget-feature=-crt-static",
     ]);
-    rustc.arg("-o").arg(Path::new(&env::var("OUT_DIR")?).join("group-commit.so"));
+    rustc.arg("-o").arg(Path::new(&env::var("OUT_DIR")?).join(file_name));
 
     // No C library is linked. The imports therefore have no symbol versions, and resolve to
-    // whichever glibc mfsmaster uses.
+    // whichever glibc the daemon uses.
     if target.ends_with("-musl") {
         rustc.args(["-Clinker=rust-lld", "-Clink-self-contained=no"]);
     } else {
@@ -39,7 +47,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 
     if !rustc.status()?.success() {
-        return Err(format!("the group commit library cannot be built for {target}").into());
+        return Err(format!("{file_name} cannot be built for {target}").into());
     }
     Ok(())
 }

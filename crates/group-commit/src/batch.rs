@@ -9,7 +9,8 @@ use core::sync::atomic::Ordering::Relaxed;
 use core::sync::atomic::{AtomicI32, AtomicU64};
 
 use crate::control::{ControlField, MAX_BATCH_CHANGES};
-use crate::{sender, system};
+use crate::sender;
+use crate::system::{self, increase_counter, read_control};
 
 const NO_CHANGELOG: c_int = -1;
 
@@ -50,7 +51,7 @@ pub fn release_changelog() {
 
 /// Handles an `fflush` of the changelog, with which mfsmaster has written a line.
 pub fn on_line_written() {
-    if read(ControlField::LacksFsync) != 0 {
+    if read_control(ControlField::LacksFsync) != 0 {
         add_change();
     }
 }
@@ -61,7 +62,7 @@ pub fn add_change() {
     let pending = PENDING_CHANGES.load(Relaxed) + 1;
     PENDING_CHANGES.store(pending, Relaxed);
 
-    let may_batch = LAST_COMMIT_MS.load(Relaxed) < read(ControlField::BatchUntil);
+    let may_batch = LAST_COMMIT_MS.load(Relaxed) < read_control(ControlField::BatchUntil);
     if !may_batch || pending >= MAX_BATCH_CHANGES {
         flush();
     }
@@ -71,7 +72,7 @@ pub fn add_change() {
 pub fn commit_before_send() {
     if has_pending_changes() {
         commit();
-        increase(ControlField::FlushesBeforeSend, 1);
+        increase_counter(ControlField::FlushesBeforeSend, 1);
     }
 }
 
@@ -93,7 +94,7 @@ fn commit() {
 
     let changes = PENDING_CHANGES.load(Relaxed);
     let Some(now_ms) = sender::try_confirm(changes) else { return flush() };
-    increase(ControlField::Changes, changes);
+    increase_counter(ControlField::Changes, changes);
     LAST_COMMIT_MS.store(now_ms, Relaxed);
     PENDING_CHANGES.store(0, Relaxed);
 }
@@ -110,7 +111,7 @@ pub fn flush() {
     if let Err(errno) = system::flush(changelog) {
         // The kernel has marked the pages as clean, so a second attempt would succeed without
         // writing them.
-        increase(ControlField::FlushError, errno.unsigned_abs().into());
+        increase_counter(ControlField::FlushError, errno.unsigned_abs().into());
         system::exit_with_message(
             c"group commit: the changelog cannot be flushed, so mfsmaster exits without replying",
         );
@@ -118,19 +119,9 @@ pub fn flush() {
     let finished_at = system::uptime_microseconds();
     sender::on_flushed(system::mark_flushed_length(changelog));
 
-    increase(ControlField::Changes, PENDING_CHANGES.load(Relaxed));
-    increase(ControlField::Flushes, 1);
-    increase(ControlField::FlushMicroseconds, finished_at.saturating_sub(started_at));
+    increase_counter(ControlField::Changes, PENDING_CHANGES.load(Relaxed));
+    increase_counter(ControlField::Flushes, 1);
+    increase_counter(ControlField::FlushMicroseconds, finished_at.saturating_sub(started_at));
     LAST_COMMIT_MS.store(finished_at / 1000, Relaxed);
     PENDING_CHANGES.store(0, Relaxed);
-}
-
-fn read(field: ControlField) -> u64 {
-    system::control_word(field).map_or(0, |word| word.load(Relaxed))
-}
-
-fn increase(field: ControlField, amount: u64) {
-    if let Some(word) = system::control_word(field) {
-        word.store(word.load(Relaxed).wrapping_add(amount), Relaxed);
-    }
 }

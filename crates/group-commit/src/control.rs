@@ -1,23 +1,28 @@
-//! The interface between the library and the node program: the control file, and the mark on the
+//! The interface between the libraries and the node program: the control file, and the mark on the
 //! changelog.
 //!
-//! A running mfsmaster keeps its library when the node program is replaced, so fields may be
+//! A running daemon keeps its library when the node program is replaced, so fields may be
 //! appended, but never changed.
 
 use core::ffi::CStr;
 
-/// The environment variable with the path of the control file. Without that file, the library
-/// changes nothing.
+/// The environment variable with the path of the control file. Without that file, mfsmaster's
+/// library changes nothing.
 ///
-/// The library maps the file, and holds a POSIX lock on it for as long as mfsmaster runs.
+/// The library maps the file, and holds a POSIX lock on it for as long as the daemon runs.
 pub const CONTROL_FILE_VARIABLE: &CStr = c"MFS_GROUP_COMMIT";
+/// The environment variable with the path of the node program, which the chunkserver's library runs.
+pub const PROGRAM_VARIABLE: &CStr = c"MFS_NODE_PROGRAM";
+/// The environment variable with the master's port for clients, which a recovery needs.
+pub const CLIENT_PORT_VARIABLE: &CStr = c"MFS_CLIENT_PORT";
 
 /// The number of 64-bit words in the control file, including spare ones. They are in the machine's
 /// byte order.
 pub const CONTROL_WORDS: usize = 32;
 
-/// The words of the control file, in their order. The node program writes the first two and the
-/// last two, and the library the others. A [`SharedTail`](crate::tail::SharedTail) follows them.
+/// The words of the control file, in their order. The node program writes the first two, those of
+/// background flushes and the library's ID. In mfsmaster's file, a
+/// [`SharedTail`](crate::tail::SharedTail) follows them.
 #[derive(Clone, Copy)]
 pub enum ControlField {
     /// 1 if this mfsmaster never calls `fsync`, so that `fflush` completes a change.
@@ -25,7 +30,7 @@ pub enum ControlField {
     /// The uptime in milliseconds until which changes may be batched. After that, each change is
     /// flushed at once.
     BatchUntil,
-    /// The number of changes that were committed.
+    /// The number of changes that were committed, or of the chunkserver's acknowledgements.
     Changes,
     Flushes,
     /// The number of flushes that were made because mfsmaster was about to send.
@@ -37,6 +42,12 @@ pub enum ControlField {
     FlushError,
     BackgroundFlushes,
     BackgroundFlushMicroseconds,
+    /// The number of the chunkserver's flushes that have failed.
+    FailedFlushes,
+    /// The number of the chunkserver's disks whose scan waits for their recovery.
+    RecoveringDisks,
+    /// The first bytes of the checksum of the chunkserver's library.
+    LibraryId,
 }
 
 /// The extended attribute of a changelog that holds its length at the last flush, as 8 bytes in

@@ -3,8 +3,13 @@
 //! The crate `libc` would link a C library, so the few declarations are here. They are the same on
 //! x86-64 and ARM 64.
 
+pub mod file;
 pub mod mapping;
+#[cfg(not(mfsmaster))]
+pub mod process;
 pub mod socket;
+#[cfg(not(mfsmaster))]
+pub mod thread;
 
 use core::cell::UnsafeCell;
 use core::ffi::{CStr, c_char, c_int, c_void};
@@ -12,9 +17,11 @@ use core::ptr::null_mut;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use core::sync::atomic::{AtomicBool, AtomicI32, AtomicPtr, AtomicU64};
 
+use self::file::{File, O_RDONLY, O_RDWR};
 use self::mapping::MappedTail;
 use crate::control::{
-    CONTROL_FILE_VARIABLE, CONTROL_WORDS, ControlField, FLUSHED_LENGTH_ATTRIBUTE,
+    CLIENT_PORT_VARIABLE, CONTROL_FILE_VARIABLE, CONTROL_WORDS, ControlField,
+    FLUSHED_LENGTH_ATTRIBUTE, PROGRAM_VARIABLE,
 };
 use crate::tail::{BATCH_HEADER_BYTES, MAX_CONFIRMED_BYTES, SharedTail, TailField};
 
@@ -24,9 +31,6 @@ const F_GETPIPE_SZ: c_int = 1032;
 const F_TLOCK: c_int = 2;
 const MAP_FAILED: *mut c_void = usize::MAX as *mut c_void;
 const MAP_SHARED: c_int = 1;
-const O_CLOEXEC: c_int = 0o2_000_000;
-const O_RDONLY: c_int = 0;
-const O_RDWR: c_int = 2;
 const PROT_READ_WRITE: c_int = 3;
 const RTLD_NEXT: *mut c_void = usize::MAX as *mut c_void;
 const SEEK_END: c_int = 2;
@@ -47,7 +51,6 @@ unsafe extern "C" {
     safe fn getpid() -> c_int;
     safe fn lockf(fd: c_int, command: c_int, length: i64) -> c_int;
     safe fn lseek(fd: c_int, offset: i64, whence: c_int) -> i64;
-    fn close(fd: c_int) -> c_int;
     fn dlsym(handle: *mut c_void, name: *const c_char) -> *mut c_void;
     fn dprintf(fd: c_int, format: *const c_char, ...) -> c_int;
     fn fcntl(fd: c_int, command: c_int, ...) -> c_int;
@@ -68,7 +71,6 @@ unsafe extern "C" {
         fd: c_int,
         offset: i64,
     ) -> *mut c_void;
-    fn open(path: *const c_char, flags: c_int, ...) -> c_int;
     fn pread(fd: c_int, data: *mut c_void, size: usize, offset: i64) -> isize;
     fn unsetenv(name: *const c_char) -> c_int;
 }
@@ -83,6 +85,23 @@ macro_rules! original {
     }};
 }
 pub(crate) use original;
+
+/// Exports functions under their C names, so that they take the place of the originals.
+macro_rules! export {
+    ($($function:item)*) => {$(
+        // SAFETY: Hiding the original is the purpose, and each function has the signature of its
+        // original.
+        #[cfg_attr(preload, unsafe(no_mangle))]
+        $function
+    )*};
+}
+pub(crate) use export;
+
+/// Returns the C library's `write`.
+pub fn original_write() -> unsafe extern "C" fn(c_int, *const c_void, usize) -> isize {
+    // SAFETY: This is the signature of `write`.
+    unsafe { original!(write: fn(c_int, *const c_void, usize) -> isize) }
+}
 
 /// Returns the address of the next definition of the function `name`, which ends with a NUL, and
 /// keeps it in `cache`.
@@ -103,35 +122,51 @@ type ControlBlock = [AtomicU64; CONTROL_WORDS];
 
 /// The mapped control file, or null.
 static CONTROL_BLOCK: AtomicPtr<ControlBlock> = AtomicPtr::new(null_mut());
+static CONTROL_FILE: AtomicI32 = AtomicI32::new(-1);
 /// The tail in the control file, or null.
 static SHARED_TAIL: AtomicPtr<SharedTail> = AtomicPtr::new(null_mut());
 /// The process that has locked the control file.
 static MAIN_PID: AtomicI32 = AtomicI32::new(0);
 
-/// Maps and locks the control file. If that fails, the library stays inactive.
-pub fn attach_control_file() {
-    // SAFETY: The name is terminated, and so is the value that `getenv` returns.
-    let fd = unsafe {
-        let path = getenv(CONTROL_FILE_VARIABLE.as_ptr());
-        if path.is_null() { -1 } else { open(path, O_RDWR | O_CLOEXEC) }
-    };
+/// Maps the control file, if the environment names one.
+pub fn map_control_file() {
+    let path = environment_variable(CONTROL_FILE_VARIABLE);
+    let Some(file) = path.and_then(|path| File::open(path, O_RDWR).ok()) else { return };
     let size = size_of::<ControlBlock>();
-    if file_length(fd).is_none_or(|length| length < size as u64) {
+    if file_length(file.fd()).is_none_or(|length| length < size as u64) {
         return;
     }
 
     // SAFETY: The kernel chooses the address, so the mapping replaces no memory.
-    let address = unsafe { mmap(null_mut(), size, PROT_READ_WRITE, MAP_SHARED, fd, 0) };
-    // The descriptor stays open, because closing it would release the lock.
-    if address == MAP_FAILED || lockf(fd, F_TLOCK, 0) != 0 {
+    let address = unsafe { mmap(null_mut(), size, PROT_READ_WRITE, MAP_SHARED, file.fd(), 0) };
+    if address != MAP_FAILED {
+        CONTROL_BLOCK.store(address.cast(), Relaxed);
+        // The descriptor stays open, because closing it would release the lock.
+        CONTROL_FILE.store(file.into_fd(), Relaxed);
+    }
+}
+
+/// Locks the mapped control file for this process. If that fails, the file is not used.
+pub fn lock_control_file() {
+    let fd = CONTROL_FILE.load(Relaxed);
+    if lockf(fd, F_TLOCK, 0) != 0 {
+        CONTROL_BLOCK.store(null_mut(), Relaxed);
         return;
     }
-    CONTROL_BLOCK.store(address.cast(), Relaxed);
     MAIN_PID.store(getpid(), Relaxed);
 
     if let Some(tail) = MappedTail::new(fd) {
         tail.set(TailField::HasLibrary, 1);
         SHARED_TAIL.store(tail.leak(), Relaxed);
+    }
+}
+
+/// Returns the value with which the process was started.
+pub fn environment_variable(name: &CStr) -> Option<&'static CStr> {
+    // SAFETY: The name is terminated, and so is the value. The initial environment is never freed.
+    unsafe {
+        let value = getenv(name.as_ptr());
+        (!value.is_null()).then(|| CStr::from_ptr(value))
     }
 }
 
@@ -171,15 +206,14 @@ pub fn with_message_buffer<T>(work: impl FnOnce(&mut [u8]) -> Option<T>) -> Opti
 
 /// Opens the current changelog, which mfsmaster itself can only write. Returns -1 after an error.
 pub fn open_changelog_for_reading() -> c_int {
-    // SAFETY: The name is terminated.
-    unsafe { open(c"changelog.0.mfs".as_ptr(), O_RDONLY | O_CLOEXEC) }
+    File::open(c"changelog.0.mfs", O_RDONLY).map_or(-1, File::into_fd)
 }
 
 /// Closes a descriptor that the library has opened. A negative one is ignored.
 pub fn close_file(fd: c_int) {
     if fd >= 0 {
-        // SAFETY: Nothing else uses the descriptor.
-        unsafe { close(fd) };
+        // SAFETY: This is the signature of `close`. Nothing else uses the descriptor.
+        unsafe { original!(close: fn(c_int) -> c_int)(fd) };
     }
 }
 
@@ -195,9 +229,22 @@ fn file_length(fd: c_int) -> Option<u64> {
     lseek(fd, 0, SEEK_END).try_into().ok()
 }
 
-fn last_errno() -> c_int {
+/// A value of `errno`.
+pub type Errno = c_int;
+
+pub fn last_errno() -> Errno {
     // SAFETY: The location of `errno` is always valid.
     unsafe { *__errno_location() }
+}
+
+pub fn set_errno(errno: Errno) {
+    // SAFETY: The location of `errno` is always valid.
+    unsafe { *__errno_location() = errno };
+}
+
+/// Converts the result of a function that sets `errno` when it returns a negative number.
+pub fn check_result<T: PartialOrd + Default>(result: T) -> Result<T, Errno> {
+    if result < T::default() { Err(last_errno()) } else { Ok(result) }
 }
 
 /// Returns a word of the control file, or `None` if the library is inactive.
@@ -207,20 +254,31 @@ pub fn control_word(field: ControlField) -> Option<&'static AtomicU64> {
     unsafe { CONTROL_BLOCK.load(Relaxed).as_ref() }?.get(field as usize)
 }
 
+/// Returns a counter or a setting in the control file, or 0 if there is no such file.
+pub fn read_control(field: ControlField) -> u64 {
+    control_word(field).map_or(0, |word| word.load(Relaxed))
+}
+
+/// Adds to a counter in the control file.
+pub fn increase_counter(field: ControlField, amount: u64) {
+    if let Some(word) = control_word(field) {
+        word.fetch_add(amount, Relaxed);
+    }
+}
+
 /// Removes the library's variables from the environment, so that no other program inherits them.
 pub fn clear_environment() {
-    for name in [c"LD_PRELOAD", CONTROL_FILE_VARIABLE] {
+    for name in [c"LD_PRELOAD", CONTROL_FILE_VARIABLE, PROGRAM_VARIABLE, CLIENT_PORT_VARIABLE] {
         // SAFETY: The name is terminated, and the process has no other thread that could read the
         // environment.
         unsafe { unsetenv(name.as_ptr()) };
     }
 }
 
-/// Calls the original `fsync`. The error is its `errno`.
-pub fn flush(fd: c_int) -> Result<(), c_int> {
+/// Calls the original `fsync`.
+pub fn flush(fd: c_int) -> Result<(), Errno> {
     // SAFETY: This is the signature of `fsync`, which accepts any number.
-    let result = unsafe { original!(fsync: fn(c_int) -> c_int)(fd) };
-    if result == 0 { Ok(()) } else { Err(last_errno()) }
+    check_result(unsafe { original!(fsync: fn(c_int) -> c_int)(fd) }).map(drop)
 }
 
 /// Records the current length of a changelog as flushed, and returns it. The record fails on a full

@@ -7,40 +7,31 @@
 use core::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 
 use crate::batch;
-use crate::system::{self, fileno, original};
+use crate::system::{self, export, fileno, original, original_write};
 
 /// A `FILE` of stdio.
 type Stream = *mut c_void;
 
 // SAFETY: The loader calls the entries of this section before `main`, and they may ignore its
 // arguments.
-#[cfg_attr(preload, used, unsafe(link_section = ".init_array"))]
+#[cfg_attr(mfsmaster, used, unsafe(link_section = ".init_array"))]
 static ON_LOAD: extern "C" fn() = on_load;
 
 // SAFETY: The loader calls the entries of this section without arguments, at a regular exit.
-#[cfg_attr(preload, used, unsafe(link_section = ".fini_array"))]
+#[cfg_attr(mfsmaster, used, unsafe(link_section = ".fini_array"))]
 static ON_EXIT: extern "C" fn() = on_exit;
 
 extern "C" fn on_load() {
     // The first call could otherwise come from a signal handler, where `dlsym` must not be used.
     original_write();
 
-    system::attach_control_file();
+    system::map_control_file();
+    system::lock_control_file();
     system::clear_environment();
 }
 
 extern "C" fn on_exit() {
     batch::flush();
-}
-
-/// Exports functions under their C names, so that they take the place of the originals.
-macro_rules! export {
-    ($($function:item)*) => {$(
-        // SAFETY: Hiding the original is the purpose, and each function has the signature of its
-        // original.
-        #[cfg_attr(preload, unsafe(no_mangle))]
-        $function
-    )*};
 }
 
 /// Exports functions that call `$commit`, and then their original.
@@ -133,9 +124,4 @@ export! {
             original!(fclose: fn(Stream) -> c_int)(stream)
         }
     }
-}
-
-fn original_write() -> unsafe extern "C" fn(c_int, *const c_void, usize) -> isize {
-    // SAFETY: This is the signature of `write`.
-    unsafe { original!(write: fn(c_int, *const c_void, usize) -> isize) }
 }

@@ -20,6 +20,7 @@ pub enum GeneralCommand {
     Version,
     PingsWatchdog,
     Alert,
+    ChunkCommit,
     Chunks,
     Jobs,
     Maintenance,
@@ -116,6 +117,7 @@ const COMMANDS: &[(&str, NodeCommand)] = &[
     ("version", NodeCommand::General(GeneralCommand::Version)),
     ("pings-watchdog", NodeCommand::General(GeneralCommand::PingsWatchdog)),
     ("alert", NodeCommand::General(GeneralCommand::Alert)),
+    ("chunk-commit", NodeCommand::General(GeneralCommand::ChunkCommit)),
     ("chunks", NodeCommand::General(GeneralCommand::Chunks)),
     ("jobs", NodeCommand::General(GeneralCommand::Jobs)),
     ("maintenance", NodeCommand::General(GeneralCommand::Maintenance)),
@@ -237,6 +239,7 @@ mod tests {
     const UNLISTED: &[&str] = &[
         "version",
         "alert",
+        "chunk-commit",
         "chunks",
         "jobs",
         "maintenance",

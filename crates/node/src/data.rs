@@ -1,5 +1,7 @@
-//! The metadata, their volume, and the start of mfsmaster. Start with [`start`].
+//! The metadata, their volume, the start of mfsmaster, and the durability of chunks. Start with
+//! [`start`].
 
+pub mod chunk_commit;
 pub mod copies;
 pub mod corruption;
 pub mod drbd_verify;

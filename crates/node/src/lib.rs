@@ -22,7 +22,7 @@ use std::time::Duration;
 use agent::{commands, ha_agent, steps};
 use command_line::{GeneralCommand, NodeCommand, StartCommand, USAGE};
 pub use data::metadata;
-use data::{memory_commit, start, warm};
+use data::{chunk_commit, memory_commit, start, warm};
 use host::{alert, files, journal, subprocess};
 use quorum::witness_server;
 use settings::HaSettings;
@@ -148,6 +148,7 @@ fn run_general_command(command: GeneralCommand, args: &[String]) -> ExitCode {
         // with 64.
         GeneralCommand::PingsWatchdog => ExitCode::SUCCESS,
         GeneralCommand::Alert => alerts::run_alert_command(args),
+        GeneralCommand::ChunkCommit => chunk_commit::run_chunk_commit_command(args),
         GeneralCommand::Chunks => chunks::run_chunks_command(args),
         GeneralCommand::Jobs => scheduler::run_jobs_command(args),
         GeneralCommand::Maintenance => maintenance::run_maintenance_command(args),

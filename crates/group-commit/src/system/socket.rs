@@ -1,8 +1,10 @@
-//! The library's TCP connection to the standby. Start with [`connect_from`].
+//! TCP connections: that of memory commit to the standby, and those of mfschunkserver. Start with
+//! [`connect_from`].
 
 use core::ffi::{c_int, c_uint, c_void};
+use core::net::Ipv4Addr;
 
-use super::{close_file, last_errno, original, uptime_ms};
+use super::{Errno, check_result, close_file, last_errno, original, uptime_ms};
 
 const AF_INET: u16 = 2;
 const EINTR: c_int = 4;
@@ -41,6 +43,7 @@ unsafe extern "C" {
     safe fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int;
     fn bind(fd: c_int, address: *const SocketAddress, size: c_uint) -> c_int;
     fn connect(fd: c_int, address: *const SocketAddress, size: c_uint) -> c_int;
+    fn getpeername(fd: c_int, address: *mut SocketAddress, size: *mut c_uint) -> c_int;
     fn recv(fd: c_int, data: *mut c_void, size: usize, flags: c_int) -> isize;
     fn setsockopt(
         fd: c_int,
@@ -90,14 +93,31 @@ fn transfer(deadline_ms: u64, mut call: impl FnMut() -> isize) -> Option<usize> 
     }
 }
 
+fn original_send(fd: c_int, data: &[u8]) -> isize {
+    // SAFETY: This is the signature of `send`, and the data have the given size.
+    unsafe {
+        let send = original!(send: fn(c_int, *const c_void, usize, c_int) -> isize);
+        send(fd, data.as_ptr().cast(), data.len(), MSG_NOSIGNAL)
+    }
+}
+
+/// Sends as much of `data` as the socket takes, and returns the number of bytes.
+pub fn send_some(fd: c_int, data: &[u8]) -> Result<usize, Errno> {
+    check_result(original_send(fd, data)).map(isize::cast_unsigned)
+}
+
+/// Returns the address of the other side.
+pub fn peer_address(fd: c_int) -> Result<Ipv4Addr, Errno> {
+    let mut peer = SocketAddress::new(0, 0);
+    // SAFETY: The address has the given size.
+    check_result(unsafe { getpeername(fd, &raw mut peer, &mut { ADDRESS_BYTES }) })?;
+    Ok(peer.address.into())
+}
+
 /// Sends all of `data`. Returns `None` after an error, or when `deadline_ms` has passed.
 pub fn send_all(fd: c_int, mut data: &[u8], deadline_ms: u64) -> Option<()> {
     loop {
-        // SAFETY: This is the signature of `send`, and the data have the given size.
-        let sent = transfer(deadline_ms, || unsafe {
-            let send = original!(send: fn(c_int, *const c_void, usize, c_int) -> isize);
-            send(fd, data.as_ptr().cast(), data.len(), MSG_NOSIGNAL)
-        })?;
+        let sent = transfer(deadline_ms, || original_send(fd, data))?;
         data = data.get(sent..)?;
 
         if data.is_empty() {

@@ -84,7 +84,9 @@ pub fn check_usable(settings: &HaSettings) -> Result<bool, PreloadObstacle> {
     check_enabled(settings)?;
 
     match verdict::read_verdict(settings) {
-        Some(TrialVerdict::Passed { lacks_fsync }) if is_library_installed(settings) => {
+        Some(TrialVerdict::Passed { lacks_fsync })
+            if is_installed(&settings.preload_library, LIBRARY) =>
+        {
             Ok(lacks_fsync)
         }
         Some(TrialVerdict::Failed(reason)) => {
@@ -102,17 +104,17 @@ pub fn has_peer_confirmed(settings: &HaSettings) -> bool {
     settings.path_of(ha::PEER_RECOVERS_BATCHES).exists()
 }
 
-fn is_library_installed(settings: &HaSettings) -> bool {
-    fs::read(&settings.preload_library).is_ok_and(|content| content == LIBRARY)
+fn is_installed(path: &Path, library: &[u8]) -> bool {
+    fs::read(path).is_ok_and(|content| content == library)
 }
 
-/// Installs the embedded library unless it is there already. A running mfsmaster keeps the file
-/// that it has mapped.
-pub fn install_library(settings: &HaSettings) -> io::Result<()> {
-    if is_library_installed(settings) {
+/// Installs an embedded library unless it is there already. A running daemon keeps the file that it
+/// has mapped.
+pub fn install_library(path: &Path, library: &[u8]) -> io::Result<()> {
+    if is_installed(path, library) {
         return Ok(());
     }
-    files::write_bytes_durably(&settings.preload_library, LIBRARY)
+    files::write_bytes_durably(path, library)
 }
 
 /// Returns the command that runs its further arguments with the library and the control file at

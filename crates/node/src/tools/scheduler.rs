@@ -13,7 +13,6 @@ mod copy;
 mod credentials;
 mod data_health;
 mod exchange;
-mod parallel;
 mod snapshot_view;
 mod snapshots;
 mod test_restore;

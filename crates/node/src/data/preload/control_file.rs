@@ -23,19 +23,14 @@ const WORD_BYTES: usize = size_of::<u64>();
 /// downgrade to an agent that cannot recover a torn batch.
 const BATCHING_LEASE_MS: u64 = 300_000;
 
-/// An open control file of one mfsmaster.
+/// An open control file of one daemon.
 pub struct ControlFile(File);
 
 impl ControlFile {
     /// Creates a new control file that does not allow batching yet. If the file system is nearly
     /// full, it has no space for a tail.
     pub fn create(path: &Path, lacks_fsync: bool) -> io::Result<Self> {
-        // A process gets SIGBUS if its mapped file is truncated, or has a hole on a full file
-        // system.
-        Self::retire(path)?;
-        let mut file =
-            File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-        file.write_all(&[0; CONTROL_WORDS * WORD_BYTES])?;
+        let Self(mut file) = Self::create_without_tail(path)?;
         let header_bytes = file.metadata()?.len();
         let mut zeros = io::Read::take(io::repeat(0), SharedTail::FILE_BYTES - header_bytes);
         if io::copy(&mut zeros, &mut file).is_err() {
@@ -45,6 +40,17 @@ impl ControlFile {
         let control = Self(file);
         control.write(ControlField::LacksFsync, lacks_fsync.into())?;
         Ok(control)
+    }
+
+    /// Creates a new control file in which all words are 0.
+    pub fn create_without_tail(path: &Path) -> io::Result<Self> {
+        // A process gets SIGBUS if its mapped file is truncated, or has a hole on a full file
+        // system.
+        Self::retire(path)?;
+        let mut file =
+            File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        file.write_all(&[0; CONTROL_WORDS * WORD_BYTES])?;
+        Ok(Self(file))
     }
 
     /// Removes the control file of a process that has ended. If it has the tail of a session that
@@ -126,7 +132,8 @@ impl ControlFile {
         Ok(u64::from_ne_bytes(word))
     }
 
-    fn write(&self, field: ControlField, value: u64) -> io::Result<()> {
+    /// Writes one word.
+    pub fn write(&self, field: ControlField, value: u64) -> io::Result<()> {
         self.0.write_all_at(&value.to_ne_bytes(), offset_of(field))
     }
 }

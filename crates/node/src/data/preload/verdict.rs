@@ -4,8 +4,9 @@
 //! The file has two lines: the identity of mfsmaster and the library, and `passed fsync`,
 //! `passed no-fsync` or `failed REASON`.
 
+use std::fmt::Display;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::{fs, io};
 
@@ -26,6 +27,19 @@ pub enum TrialVerdict {
     Failed(String),
 }
 
+/// Why the test of a library has not passed. An error of the test itself proves nothing, because
+/// it may be due to a lack of memory or time.
+pub enum TrialError {
+    Failed(String),
+    NotRun(String),
+}
+
+impl<E: Display> From<E> for TrialError {
+    fn from(error: E) -> Self {
+        Self::NotRun(error.to_string())
+    }
+}
+
 /// Returns the path of the file. It is rewritten only when its content changes.
 pub fn verdict_path(settings: &HaSettings) -> PathBuf {
     settings.path_of(ha::GROUP_COMMIT_VERDICT)
@@ -33,15 +47,14 @@ pub fn verdict_path(settings: &HaSettings) -> PathBuf {
 
 /// Returns a text that changes whenever mfsmaster or the embedded library is replaced.
 pub fn read_identity(settings: &HaSettings) -> io::Result<String> {
-    let master = fs::metadata(&settings.master_bin)?;
-    Ok(format!(
-        "{} {} {}.{} {}",
-        master.ino(),
-        master.len(),
-        master.mtime(),
-        master.mtime_nsec(),
-        *LIBRARY_CHECKSUM
-    ))
+    identify(Path::new(&settings.master_bin), &LIBRARY_CHECKSUM)
+}
+
+/// Returns a text that changes whenever `daemon` is replaced, or the checksum of its library differs.
+pub fn identify(daemon: &Path, library_checksum: &str) -> io::Result<String> {
+    let file = fs::metadata(daemon)?;
+    let (inode, length) = (file.ino(), file.len());
+    Ok(format!("{inode} {length} {}.{} {library_checksum}", file.mtime(), file.mtime_nsec()))
 }
 
 /// Returns the verdict on the installed mfsmaster, or `None` if there is no readable one.

@@ -21,7 +21,7 @@ use moosefs::protocol::files::{FileSystemSession, SessionKind};
 use node_files::ha;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
-use super::trial::enter_isolated_network;
+use crate::host::isolation::enter_isolated_network;
 use crate::host::machine::config;
 use crate::host::wait;
 use crate::settings::HaSettings;

@@ -22,7 +22,6 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use agent_status::{GroupCommitState, TrialOutcome};
-use nix::sched::{CloneFlags, unshare};
 use node_files::ha;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -30,6 +29,7 @@ use self::output::{evaluate_trial_output, has_initialised};
 use crate::data::preload;
 use crate::host::disk_worker::DiskWorker;
 use crate::host::files;
+use crate::host::isolation::enter_isolated_network;
 use crate::host::machine::{self, config, uptime_ms};
 use crate::host::memory_protection::{oom_score_prefix, unprotect_child};
 use crate::host::subprocess::run_with_timeout;
@@ -473,21 +473,6 @@ fn supervise_trial_master(
         let _ = child.wait();
     }
     exit_status
-}
-
-/// Moves the calling thread into a new network namespace with `addresses` on loopback.
-pub fn enter_isolated_network(addresses: &[String]) -> Result<(), String> {
-    let ip =
-        |args: &[&str]| run_with_timeout(Duration::from_secs(30), Command::new("ip").args(args));
-    let isolated = unshare(CloneFlags::CLONE_NEWNET).map_err(|reason| format!("unshare: {reason}"));
-    let isolated = isolated.and_then(|()| ip(&["link", "set", "lo", "up"]));
-    isolated.map_err(|reason| {
-        format!("a network of its own is not possible here: {}", reason.replace('\n', " "))
-    })?;
-    for address in addresses.iter().filter(|address| *address != "127.0.0.1") {
-        let _ = ip(&["address", "add", address, "dev", "lo"]);
-    }
-    Ok(())
 }
 
 /// Starts the trial's mfsmaster at the lowest priority, and as the first victim if memory runs

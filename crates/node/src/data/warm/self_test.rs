@@ -19,6 +19,7 @@ use super::process::{ProcessError, STAGED_METADATA, StagingDirectory, WarmProces
 use crate::data::metadata::base;
 use crate::data::metadata::corrections::NO_OP_CHANGE;
 use crate::data::start::trial;
+use crate::host::isolation;
 use crate::host::machine::config;
 use crate::host::wait;
 use crate::settings::HaSettings;
@@ -55,7 +56,7 @@ pub fn run_self_test(settings: &HaSettings, mut while_waiting: impl FnMut()) -> 
 
 fn test_in_isolation(settings: &HaSettings) -> TestResult<()> {
     let config_text = trial::render_trial_config(settings) + "SYSLOG_IDENT = mfs-trial\n";
-    trial::enter_isolated_network(&trial::trial_addresses(settings))?;
+    isolation::enter_isolated_network(&trial::trial_addresses(settings))?;
 
     let staging = StagingDirectory::create(settings.path_of(ha::WARM_STAGING))?;
     let volume = StagingDirectory::create(settings.path_of(ha::WARM_TEST_VOLUME))?;

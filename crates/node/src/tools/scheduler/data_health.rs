@@ -13,12 +13,12 @@ use moosefs::protocol::{
 };
 
 use super::context::{JobContext, JobError, connect, failed_at};
-use super::parallel::map_in_parallel;
 use crate::data::drbd_verify::VolumeVerifier;
 use crate::host::alert::{self, AlertSeverity};
 use crate::host::files;
 use crate::host::machine::unix_time;
 use crate::host::operator_lock::is_operator_at_work;
+use crate::host::parallel::map_in_parallel;
 use crate::log_message;
 use crate::settings::HaSettings;
 use crate::system_path;

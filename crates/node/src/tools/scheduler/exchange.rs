@@ -9,7 +9,7 @@ use std::time::Duration;
 use jobs::{ClusterMember, ExpiryPause, JobsConfig, JobsState};
 
 use super::context::{JobContext, JobError, connect};
-use super::parallel::map_in_parallel;
+use crate::host::parallel::map_in_parallel;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for a problem on each of 50,000 disks.

@@ -4,18 +4,18 @@
 //! A client creates directories. The library must have counted every line of the changelog, and the
 //! reply must have caused a flush.
 
-use std::fmt::Display;
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use group_commit::LIBRARY;
 use group_commit::control::ControlField;
 use moosefs::protocol::files::{FileSystemSession, FilesError, SessionKind};
 use node_files::ha;
 
 use crate::data::preload::control_file::ControlFile;
-use crate::data::preload::verdict::{self, TrialVerdict};
+use crate::data::preload::verdict::{self, TrialError, TrialVerdict};
 use crate::data::preload::{self, imports};
 use crate::data::start::release;
 use crate::host::machine::config;
@@ -28,19 +28,6 @@ const DIRECTORY_COUNT: u64 = 32;
 /// How long a step is repeated that may fail for a moment.
 const RETRY_TIME: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Why the test has not passed. An error of the test itself proves nothing, because it runs at the
-/// lowest priority.
-enum TrialError {
-    Failed(String),
-    NotRun(String),
-}
-
-impl<E: Display> From<E> for TrialError {
-    fn from(error: E) -> Self {
-        Self::NotRun(error.to_string())
-    }
-}
 
 /// Returns whether group commit is enabled, and has not passed a test since mfsmaster, the library
 /// or the system's libraries changed.
@@ -81,13 +68,13 @@ pub fn test_if_needed(settings: &HaSettings) -> Result<(), String> {
 /// Checks the executable, installs the library, and runs mfsmaster with it. Returns whether this
 /// mfsmaster lacks calls of `fsync`.
 fn run_test(settings: &HaSettings) -> Result<bool, TrialError> {
-    imports::check_imports(&fs::read(&settings.master_bin)?)
-        .map_err(|problem| TrialError::Failed(problem.to_string()))?;
+    imports::check_imports(&fs::read(&settings.master_bin)?, imports::UNSAFE_IN_MASTER)
+        .map_err(|problem| TrialError::Failed(format!("mfsmaster {problem}")))?;
     let release = release::query_release(&settings.master_bin)
         .ok_or("mfsmaster does not report its version")?;
     let lacks_fsync = release < release::FIRST_FLUSHING_RELEASE;
 
-    preload::install_library(settings).map_err(|error| {
+    preload::install_library(&settings.preload_library, LIBRARY).map_err(|error| {
         TrialError::Failed(format!("cannot write {}: {error}", settings.preload_library.display()))
     })?;
     super::check_trial_possible(settings)?;

@@ -1,4 +1,4 @@
-//! Queries many nodes at once, so that silent ones do not add up their timeouts. The entry point is
+//! Queries many nodes or files at once, so that their waits do not add up. The entry point is
 //! [`map_in_parallel`].
 
 use std::thread;
