@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod alert;
+mod chunk_commit;
 mod chunks;
 mod ha;
 mod node_binary;

@@ -91,14 +91,15 @@ impl RealMfsmaster {
         self.command("mfsmaster").arg("-v").output().is_ok_and(|out| out.status.success())
     }
 
-    /// Unpacks a Debian package into a temporary directory, together with the client from the same
-    /// pool. Returns `None` if its mfsmaster runs neither with this machine's C library nor with
+    /// Unpacks a Debian package into a temporary directory, together with the chunkserver and the
+    /// client from the same pool. Returns `None` if its mfsmaster runs neither with this machine's C library nor with
     /// `library`.
     fn unpack(version: &[u32], package: &Path, library: Option<PathBuf>) -> Option<Self> {
         let version = version.iter().map(u32::to_string).collect::<Vec<_>>().join(".");
         let tree = tempfile::tempdir().unwrap();
         let prefixes = [
             format!("moosefs-master_{version}-"),
+            format!("moosefs-chunkserver_{version}-"),
             format!("moosefs-client_{version}-"),
             "libfuse3-".to_owned(),
         ];
@@ -128,11 +129,16 @@ impl RealMfsmaster {
     /// Copies mfsmaster into the new `directory`, and returns the path of the copy, which runs
     /// without a wrapper.
     pub fn copy_executable(&self, directory: &Path) -> PathBuf {
-        let copy = directory.join("mfsmaster");
+        self.copy_daemon("mfsmaster", directory)
+    }
+
+    /// Works like [`Self::copy_executable`], for the daemon `name` of the same release.
+    pub fn copy_daemon(&self, name: &str, directory: &Path) -> PathBuf {
+        let copy = directory.join(name);
         assert!(
             Command::new("install")
                 .arg("-D")
-                .arg(self.tree.join("usr/sbin/mfsmaster"))
+                .arg(self.tree.join("usr/sbin").join(name))
                 .arg(&copy)
                 .status()
                 .unwrap()
