@@ -242,7 +242,7 @@ fn chunk_is_not_rolled_back_if_the_changelog_is_inconclusive() {
         ),
         ("renamed", format!("{INTERRUPTED_FIRST_WRITE}MOVE(1,f|x,1,b):40\n"), 5),
         ("something unknown since", format!("{INTERRUPTED_FIRST_WRITE}BREAKTHROUGH(1)\n"), 5),
-        ("something unknown before", INTERRUPTED_FIRST_WRITE.replace("ACQUIRE", "APPEND"), 5),
+        ("something unknown before", INTERRUPTED_FIRST_WRITE.replace("ACQUIRE", "BREAKTHROUGH"), 5),
         (
             "written before",
             format!("{INTERRUPTED_FIRST_WRITE}UNLOCK(4011)\nWRITE(40,0,1,0):4011\n"),
