@@ -56,6 +56,9 @@ declare_state_files! {
     REFUSED_CHANGES = "unreadable", Text, WithData;
     /// The metadata version at the last start that has corrected the changelogs.
     LAST_CORRECTION = "last-correction", Text, WithData;
+    /// A line `CHANGE TIME CHUNK VERSION OLD_CHUNK OLD_VERSION INODE INDEX` for each chunk operation
+    /// that a start could not undo, because a chunkserver did not answer.
+    POSTPONED_OPERATIONS = "postponed-operations", Text, WithData;
     /// The ID of the session of memory commit whose last changes may be missing on the volume.
     MEMORY_SESSION = "memory-session", Text, WithData;
     /// What the start at that time has cut off or moved away.

@@ -7,6 +7,7 @@
 pub mod base;
 pub mod changes;
 mod chunk_ids;
+pub mod chunk_operations;
 pub mod corrections;
 pub mod edit;
 mod error;
@@ -14,7 +15,6 @@ mod flushed_length;
 pub mod locks;
 mod memory_tail;
 mod metalogger;
-pub mod new_chunks;
 mod quarantine;
 mod repair;
 mod scan;
@@ -57,6 +57,13 @@ pub struct MetadataEnvironment {
     /// `SESSION_SUSTAIN_TIME` in seconds.
     pub session_sustain: u64,
     pub memory_tail: MemoryTail,
+}
+
+impl MetadataEnvironment {
+    /// Returns the file with the chunk operations that an earlier start could not decide.
+    fn postponed_file(&self) -> PathBuf {
+        self.agent_dir.join(ha::POSTPONED_OPERATIONS.name)
+    }
 }
 
 /// The changes that were acknowledged from memory, and may be missing on the volume.
@@ -102,7 +109,7 @@ pub type EmergencyMetadataSelector<'a> =
 pub fn prepare_metadata_for_start(
     environment: &MetadataEnvironment,
     quarantine: &QuarantineDirectory,
-    find_nonexistent_chunks: &new_chunks::NonexistentChunkFinder,
+    finder: &dyn chunk_operations::ReplicaFinder,
     select_emergency_files: &mut EmergencyMetadataSelector,
 ) -> Result<StartDecision, MetadataError> {
     let data_dir = &environment.data_dir;
@@ -122,8 +129,13 @@ pub fn prepare_metadata_for_start(
         chunk_ids::skip_chunk_ids(data_dir, &best, &mut changes, chunk_ids)?;
     }
     if may_append
-        && let Err(reason) =
-            locks::release_write_locks(data_dir, &best.name, find_nonexistent_chunks, &mut changes)
+        && let Err(reason) = locks::release_write_locks(
+            data_dir,
+            &best,
+            &environment.postponed_file(),
+            finder,
+            &mut changes,
+        )
     {
         log_message(&format!(
             "metadata: writes that were in progress stay locked for two minutes: {reason}"
@@ -206,10 +218,11 @@ fn plan_start(
 
     let has_write_locks = || {
         locks::find_writes_in_progress(data_dir, plan.changes.next_id)
-            .is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty())
+            .is_ok_and(|writes| !writes.locked_chunks.is_empty())
     };
-    let recovers =
-        clean_version.is_none_or(|version| version < plan.changes.next_id) || has_write_locks();
+    let recovers = clean_version.is_none_or(|version| version < plan.changes.next_id)
+        || has_write_locks()
+        || environment.postponed_file().exists();
 
     let mut emergency_files = Vec::new();
     let mut fatal_version = None;

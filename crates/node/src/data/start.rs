@@ -8,6 +8,7 @@ mod open_session;
 pub mod output;
 pub mod refused;
 pub mod release;
+mod replicas;
 pub mod trial;
 
 use std::fs;
@@ -15,15 +16,12 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use agent_status::code_line;
-use failover_core::WitnessVerb;
 use node_files::ha;
 
 use crate::data::memory_commit::recovery;
 use crate::data::metadata::MetadataError;
-use crate::data::metadata::new_chunks::{self, CreatedChunk};
 use crate::data::metadata::{self, MemoryTail, MetadataEnvironment, QuarantineDirectory};
 use crate::data::preload::{self, StartKind};
 use crate::data::space;
@@ -31,16 +29,10 @@ use crate::host::alert::{AlertSeverity, raise_alert};
 use crate::host::machine::{LocalMachine, config, find_mount_source, uptime_ms};
 use crate::host::{files, no_follow};
 use crate::log_message;
-use crate::quorum::witness_client::{self, WitnessRequest};
 use crate::settings::HaSettings;
 use crate::state::state_files::codes::write_codes;
 use crate::state::tick;
 
-/// The timeout is short because mfsmaster, and with it its clients, waits for the chunkservers'
-/// answers.
-const CHUNK_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The most chunks that one request to a witness may name.
-const MAX_CHUNKS_PER_QUERY: usize = 16;
 const REFUSAL_ALERT_INTERVAL_SECONDS: u64 = 3600;
 const MIB: u64 = 1 << 20;
 
@@ -120,6 +112,7 @@ fn record_start_version(settings: &HaSettings, version: u64) {
 /// Checks the mount, the DRBD role and the configuration, and then prepares the files on the
 /// volume. Returns whether mfsmaster needs `-a` to replay its changelogs.
 fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError> {
+    let chunkservers = replicas::ChunkserverQueries::new(settings);
     let mut machine = LocalMachine::new(&settings.proc);
     let data = &settings.data_path;
     let point = &settings.mount_point;
@@ -182,9 +175,6 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError>
         config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref(),
     );
 
-    let find_nonexistent = |data: &Path, base: &str, logs: &[u32], new: &[CreatedChunk]| {
-        find_nonexistent_chunks(settings, data, base, logs, new)
-    };
     let prepare = |memory_tail| {
         let environment = MetadataEnvironment {
             data_dir: data.clone(),
@@ -199,7 +189,7 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError>
         metadata::prepare_metadata_for_start(
             &environment,
             &quarantine,
-            &find_nonexistent,
+            &chunkservers,
             &mut |start_files| {
                 emergency::select_emergency_metadata(settings, user, home.as_deref(), start_files)
             },
@@ -284,63 +274,6 @@ fn chown_tree(path: &Path, user: u32, group: u32) -> std::io::Result<bool> {
 /// Returns the current UTC time as `YYYYMMDDTHHMMSS`, a file name that sorts by time.
 fn timestamp_name() -> String {
     jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S").to_string()
-}
-
-/// Asks every chunkserver, through its witness, for the last [`MAX_CHUNKS_PER_QUERY`] of the `new`
-/// chunks, and returns those that none of them has.
-///
-/// Fails if a chunkserver is not a witness or gives no definite answer.
-fn find_nonexistent_chunks(
-    settings: &HaSettings,
-    data: &Path,
-    base: &str,
-    changelog_numbers: &[u32],
-    new: &[CreatedChunk],
-) -> Result<Vec<CreatedChunk>, String> {
-    let servers = new_chunks::known_chunkserver_addresses(data, base, changelog_numbers)?;
-    let witnesses = settings.witnesses.iter().chain(settings.earlier_witnesses.iter().flatten());
-    let witnesses: Vec<&String> = witnesses.collect();
-    if let Some(other) = servers.iter().find(|server| !witnesses.contains(&&server.to_string())) {
-        return Err(format!("chunkserver {other} is not a witness"));
-    }
-
-    let new = new.get(new.len().saturating_sub(MAX_CHUNKS_PER_QUERY)..).unwrap_or_default();
-    let chunks: Vec<u64> = new.iter().map(|new| new.chunk).collect();
-    let HaSettings { resource, node, witness_secret: secret, witness_port: port, .. } = settings;
-    let request =
-        WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0, context: None };
-    let answers = std::thread::scope(|scope| {
-        let queries: Vec<_> = servers
-            .iter()
-            .map(|server| {
-                let request = &request;
-                let chunks = &chunks;
-                (
-                    server,
-                    scope.spawn(move || {
-                        witness_client::query_new_chunks(
-                            (*server, *port).into(),
-                            CHUNK_QUERY_TIMEOUT,
-                            request,
-                            chunks,
-                        )
-                    }),
-                )
-            })
-            .collect();
-        queries
-            .into_iter()
-            .map(|(server, queries)| (server, queries.join().ok().flatten()))
-            .collect::<Vec<_>>()
-    });
-
-    let mut existing = Vec::new();
-    for (server, answer) in answers {
-        existing.extend(answer.ok_or_else(|| {
-            format!("chunkserver {server} does not report its new chunks: see its journal")
-        })?);
-    }
-    Ok(new.iter().filter(|new| !existing.contains(&new.chunk)).cloned().collect())
 }
 
 /// Runs `note-start`, which adds the records of the start and of the release for an mfsmaster that

@@ -1,6 +1,7 @@
 //! Tests `mfs-ha before-master`, which checks and repairs the metadata before each start of
 //! mfsmaster. The shared helpers are in [`metadata`].
 
+mod chunk_operations;
 mod cost;
 mod damage;
 mod gaps;

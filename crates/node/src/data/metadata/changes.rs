@@ -11,6 +11,9 @@ use moosefs::metadata::{
 
 use crate::host::readers::InterruptibleFile;
 
+/// The search for a change begins this far before the end of a changelog.
+const INITIAL_TAIL_BYTES: u64 = 32 << 10;
+
 /// A master's changelog with its rotation number. Number 0 is being written, and becomes number 1
 /// at each full hour.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -209,5 +212,75 @@ fn follow_consecutive_changes(path: &Path, mut next: u64) -> Result<u64, ChangeR
     match ahead {
         Some(ahead) => Err(ChangeRange { from: next, to: ahead - 1 }),
         None => Ok(next),
+    }
+}
+
+/// Calls `visit` for each complete line of a changelog from change `first_id` on. The time that it
+/// takes depends on the number of those lines, and not on the size of the changelog.
+pub fn for_each_change_from<E: From<io::Error>>(
+    changelog: &mut (impl Read + Seek),
+    first_id: u64,
+    mut visit: impl FnMut(&ChangelogLine, &[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let size = changelog.seek(SeekFrom::End(0))?;
+    let mut tail = INITIAL_TAIL_BYTES;
+    while tail < size {
+        let mut lines = read_tail(changelog, size, tail)?;
+        let reaches_back = lines.next_change()?.is_some_and(|line| line.id <= first_id);
+        if reaches_back {
+            break;
+        }
+        tail *= 2;
+    }
+
+    let mut lines = read_tail(changelog, size, tail.min(size))?;
+    while let Some(extent) = lines.read_line()? {
+        if let Some(line) = ChangelogLine::parse(&lines.line)
+            && extent.has_newline
+            && line.id >= first_id
+        {
+            visit(&line, &lines.line)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a reader for the lines that begin in the last `tail` bytes of a changelog of `size`
+/// bytes.
+fn read_tail<F: Read + Seek>(
+    changelog: &mut F,
+    size: u64,
+    tail: u64,
+) -> io::Result<ChangelogReader<&mut F>> {
+    changelog.seek(SeekFrom::Start(size - tail))?;
+    let mut lines = ChangelogReader::new(changelog, tail);
+    if tail < size {
+        // The rest of a line may look like a whole one with a lower ID.
+        lines.read_line()?;
+    }
+    Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+
+    #[test]
+    fn a_changelog_is_read_from_any_change_on() {
+        let text: String = (1..20_000)
+            .map(|id| format!("{id}: {}|ACCESS({id})\n", 1_800_000_000 + id))
+            .chain(["20000: 1|ACCESS(1)".to_owned()])
+            .collect();
+        for first in (0..21_000).step_by(617) {
+            let mut ids = Vec::new();
+            let collect = |line: &ChangelogLine, _: &[u8]| -> io::Result<()> {
+                ids.push(line.id);
+                Ok(())
+            };
+            for_each_change_from(&mut Cursor::new(&text), first, collect).unwrap();
+            assert_eq!(ids, Vec::from_iter(first.max(1)..20_000));
+        }
     }
 }

@@ -7,7 +7,7 @@
 //! again anyway, because after a start every chunk gets a new version with its next write. So the
 //! locks are released before the start, with the changes that mfsmaster itself would have written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -15,35 +15,40 @@ use std::path::{Path, PathBuf};
 use moosefs::metadata::{ChangeStamp, ChangelogLine, ChangelogReader};
 
 use super::append_changes;
+use super::base::BaseMetadata;
 use super::changes::{ChangeSequence, ChangelogFile, list_changelogs, read_last_change};
-use super::new_chunks::{self, CreatedChunk};
+use super::chunk_operations::postponed::{read_postponed, store_postponed};
+use super::chunk_operations::{self, OperationCheck, OperationVerdict, Position, ReplicaFinder};
 use crate::log_message;
 
 const LOCK_TIMEOUT_SECONDS: u64 = 120;
+/// The least that is read from one changelog.
+const MIN_READ_BYTES: u64 = 2 << 20;
 /// The most that is read from one changelog. It holds more changes than two minutes can produce.
 const MAX_READ_BYTES: u64 = 64 << 20;
 
 /// The writes that had not finished at the end of the changelogs.
 #[derive(Debug, Default)]
 pub struct WritesInProgress {
+    /// The first of the consecutive changes that were read.
+    pub first_id: u64,
     pub last_change: Option<ChangeStamp>,
     /// The chunks that were locked and not unlocked, each with the time of its lock.
     pub locked_chunks: BTreeMap<u64, u64>,
+    /// Those of them on which mfsmaster has ordered an operation, each with its position in the
+    /// file, if the change names that.
+    pub operations: BTreeMap<u64, Option<Position>>,
 }
 
 /// Reads the ends of the newest changelogs, and returns the writes that were in progress before
-/// change `next`. The second value lists those of their chunks that were the first at their
-/// position in a file.
+/// change `next`.
 ///
 /// No chunk counts as locked unless the changelogs end directly before `next`.
 ///
 /// # Errors
 /// Which changelog cannot be read.
-pub fn find_writes_in_progress(
-    data: &Path,
-    next: u64,
-) -> Result<(WritesInProgress, Vec<CreatedChunk>), String> {
-    let (mut writes, creations) = scan_changelogs(data)?;
+pub fn find_writes_in_progress(data: &Path, next: u64) -> Result<WritesInProgress, String> {
+    let mut writes = scan_changelogs(data)?;
     match writes.last_change.filter(|last| last.id + 1 == next) {
         Some(last) => writes
             .locked_chunks
@@ -51,8 +56,8 @@ pub fn find_writes_in_progress(
         None => writes.locked_chunks.clear(),
     }
 
-    let created = creations.still_locked_chunks(&writes.locked_chunks);
-    Ok((writes, created))
+    writes.operations.retain(|chunk, _| writes.locked_chunks.contains_key(chunk));
+    Ok(writes)
 }
 
 /// Returns the chunks whose locks last beyond the Unix time `at`, each with the time of its lock,
@@ -61,29 +66,24 @@ pub fn find_writes_in_progress(
 /// # Errors
 /// Which changelog cannot be read.
 pub fn list_chunks_locked_at(data: &Path, at: u64) -> Result<BTreeMap<u64, u64>, String> {
-    let (mut writes, _) = scan_changelogs(data)?;
+    let mut writes = scan_changelogs(data)?;
     writes.locked_chunks.retain(|chunk, since| *chunk > 0 && *since + LOCK_TIMEOUT_SECONDS > at);
     Ok(writes.locked_chunks)
 }
 
-/// Collects the writes and the new chunks at the ends of the newest changelogs.
-fn scan_changelogs(
-    data: &Path,
-) -> Result<(WritesInProgress, new_chunks::ChunkCreationTracker), String> {
+/// Collects the writes at the ends of the newest changelogs.
+fn scan_changelogs(data: &Path) -> Result<WritesInProgress, String> {
     let mut writes = WritesInProgress::default();
-    let mut creations = new_chunks::ChunkCreationTracker::default();
-
-    let tails = select_changelog_tails(data)?;
-    let mut bytes_left = tails.iter().map(|(_, bytes)| bytes).sum();
-    for (path, bytes) in tails.iter().rev() {
-        scan_changelog_tail(path, *bytes, &mut bytes_left, &mut writes, &mut creations)
+    for (path, bytes) in select_changelog_tails(data)?.iter().rev() {
+        scan_changelog_tail(path, *bytes, &mut writes)
             .map_err(|e| format!("{}: {e}", path.display()))?;
     }
-    Ok((writes, creations))
+    Ok(writes)
 }
 
-/// Appends an UNLOCK change for each write that was in progress, or a ROLLBACK if its new chunk
-/// exists on no chunkserver.
+/// Appends the changes that undo the operations which no chunkserver has performed, and an UNLOCK
+/// for each other write that was in progress. `postponed_file` keeps the operations for which a
+/// chunkserver's answer is missing.
 ///
 /// If a power cut interrupts the append, the next start cuts off the torn line and writes the rest
 /// again.
@@ -92,49 +92,54 @@ fn scan_changelogs(
 /// Which changelog cannot be read or written. The locks then expire by themselves.
 pub fn release_write_locks(
     data: &Path,
-    base: &str,
-    find_nonexistent_chunks: &new_chunks::NonexistentChunkFinder,
+    base: &BaseMetadata,
+    postponed_file: &Path,
+    finder: &dyn ReplicaFinder,
     changes: &mut ChangeSequence,
 ) -> Result<(), String> {
-    let (writes, created) = find_writes_in_progress(data, changes.next_id)?;
-    let Some(last) = writes.last_change else { return Ok(()) };
-    if writes.locked_chunks.is_empty() {
-        return Ok(());
-    }
+    let writes = find_writes_in_progress(data, changes.next_id)?;
+    let time = writes.last_change.map_or(0, |last| last.time);
 
-    let nonexistent = if created.is_empty() {
-        Vec::new()
-    } else {
-        let found = find_nonexistent_chunks(data, base, &changes.changelog_numbers, &created);
-        found.unwrap_or_else(|reason| {
-            log_message(&format!(
-                "metadata: writes were creating chunks, and it is not certain that no chunkserver \
-                 has them ({reason}): they stay"
-            ));
-            Vec::new()
+    let check = OperationCheck { data, base, next_id: changes.next_id, writes: &writes, finder };
+    let verdict = read_postponed(postponed_file, data)
+        .map_err(|e| format!("cannot read {}: {e}", postponed_file.display()))
+        .and_then(|mut postponed| {
+            // A chunk that was locked again has had another operation.
+            postponed.retain(|earlier| !writes.locked_chunks.contains_key(&earlier.result.0));
+            check.run(&postponed)
         })
-    };
+        .inspect_err(|reason| chunk_operations::log_uncertainty(reason));
+    let has_verdict = verdict.is_ok();
+    let OperationVerdict { to_undo, mut undecided } = verdict.unwrap_or_default();
 
-    let mut lines = Vec::new();
-    for chunk in writes.locked_chunks.keys() {
-        let to_roll_back = nonexistent.iter().find(|new| new.chunk == *chunk);
-        let change = to_roll_back.map_or_else(
-            || format!("UNLOCK({chunk})"),
-            |new| format!("ROLLBACK({},{},0,{chunk})", new.inode, new.index),
-        );
-        lines.push((last.time, change));
+    let mut lines = Vec::from_iter(to_undo.iter().map(|undone| (time, undone.undoing_change())));
+    let rolled_back = to_undo.iter().filter(|undone| undone.position.is_some());
+    let rolled_back = BTreeSet::from_iter(rolled_back.map(|undone| undone.result.0));
+    for chunk in writes.locked_chunks.keys().filter(|chunk| !rolled_back.contains(chunk)) {
+        // A later start tells this UNLOCK from the end of the write by its ID and time.
+        let unlock = ChangeStamp { id: changes.next_id + lines.len() as u64, time };
+        let own = undecided.iter_mut().filter(|operation| operation.result.0 == *chunk);
+        own.for_each(|operation| operation.change = unlock);
+        lines.push((time, format!("UNLOCK({chunk})")));
+    }
+    if !lines.is_empty() {
+        append_changes(data, &base.name, changes, &lines)?;
     }
 
-    append_changes(data, base, changes, &lines)?;
-    log_message(&format!(
-        "metadata: {} writes were in progress: their locks are released",
-        writes.locked_chunks.len()
-    ));
-    if !nonexistent.is_empty() {
+    if !writes.locked_chunks.is_empty() {
         log_message(&format!(
-            "metadata: {} of them had created a chunk that no chunkserver has: rolled back",
-            nonexistent.len()
+            "metadata: {} writes were in progress: their locks are released",
+            writes.locked_chunks.len()
         ));
+    }
+    if !to_undo.is_empty() {
+        log_message(&format!(
+            "metadata: {} chunk operations had reached no chunkserver: undone",
+            to_undo.len()
+        ));
+    }
+    if has_verdict && let Err(error) = store_postponed(postponed_file, &undecided) {
+        log_message(&format!("metadata: cannot update {}: {error}", postponed_file.display()));
     }
     Ok(())
 }
@@ -149,7 +154,7 @@ fn select_changelog_tails(data: &Path) -> Result<Vec<(PathBuf, u64)>, String> {
         let size = fs::metadata(&path).map_err(|e| format!("{}: {e}", path.display()))?.len();
         let first_time =
             |bytes| Some(open_changelog_tail(&path, bytes).ok()?.next_change().ok()??.time);
-        let mut bytes = new_chunks::CREATION_SCAN_BYTES;
+        let mut bytes = MIN_READ_BYTES;
         while bytes < size.min(MAX_READ_BYTES)
             && first_time(bytes).is_none_or(|time| time + LOCK_TIMEOUT_SECONDS >= last)
         {
@@ -170,21 +175,10 @@ fn open_changelog_tail(path: &Path, bytes: u64) -> io::Result<ChangelogReader<Fi
     Ok(ChangelogReader::new(file, bytes))
 }
 
-/// Reads the last `bytes` bytes of a changelog, and updates `writes` and `creations` with its
-/// changes.
-///
-/// `bytes_left` counts the bytes of all changelogs that are still to be read, because `creations`
-/// must miss no change after the first one that it gets.
-fn scan_changelog_tail(
-    path: &Path,
-    bytes: u64,
-    bytes_left: &mut u64,
-    writes: &mut WritesInProgress,
-    creations: &mut new_chunks::ChunkCreationTracker,
-) -> io::Result<()> {
+/// Reads the last `bytes` bytes of a changelog, and updates `writes` with its changes.
+fn scan_changelog_tail(path: &Path, bytes: u64, writes: &mut WritesInProgress) -> io::Result<()> {
     let mut lines = open_changelog_tail(path, bytes)?;
     while let Some(taken) = lines.read_line()? {
-        *bytes_left = bytes_left.saturating_sub(taken.bytes);
         if !taken.has_newline {
             continue;
         }
@@ -193,35 +187,38 @@ fn scan_changelog_tail(
         // After a gap a locked chunk may be gone, and mfsmaster does not start after an UNLOCK of a
         // chunk that is gone.
         if writes.last_change.is_none_or(|last| line.id != last.id + 1) {
-            writes.locked_chunks.clear();
-            creations.forget_all_files();
+            *writes = WritesInProgress { first_id: line.id, ..WritesInProgress::default() };
         }
-
         writes.last_change = Some(ChangeStamp { id: line.id, time: line.time });
-        let number = |text: Option<&[u8]>| std::str::from_utf8(text?).ok()?.parse::<u64>().ok();
-        let mut fields = line.arguments.split(|byte| *byte == b',');
-        let result = || {
-            lines.line.rsplit(|byte| *byte == b')').next().and_then(|rest| rest.strip_prefix(b":"))
-        };
-        let unlocked = match line.operation {
-            "WRITE" | "TRUNC" => {
-                writes.locked_chunks.extend(number(result()).map(|chunk| (chunk, line.time)));
-                None
-            }
-            "UNLOCK" | "CHUNKDEL" => number(fields.next()),
-            "ROLLBACK" => number(fields.next_back()),
-            _ => None,
-        };
 
-        unlocked.map(|chunk| writes.locked_chunks.remove(&chunk));
-        if *bytes_left < new_chunks::CREATION_SCAN_BYTES {
-            let arguments = String::from_utf8_lossy(line.arguments);
-            creations.record_change(
-                line.time,
-                line.operation,
-                &arguments,
-                &String::from_utf8_lossy(result().unwrap_or_default()),
-            );
+        let number = |text: Option<&[u8]>| std::str::from_utf8(text?).ok()?.parse::<u64>().ok();
+        let field = |at: usize| number(line.arguments.split(|byte| *byte == b',').nth(at));
+        match line.operation {
+            "WRITE" | "TRUNC" => {
+                let result = lines.line.rsplit(|byte| *byte == b')').next();
+                let chunk = number(result.and_then(|rest| rest.strip_prefix(b":")));
+                let Some(chunk) = chunk else { continue };
+                writes.locked_chunks.insert(chunk, line.time);
+
+                // The third argument of a WRITE says whether the chunkservers get an order.
+                if field(2) != Some(0) {
+                    let position = field(0).zip(field(1));
+                    let position = position.map(|(inode, index)| Position { inode, index });
+                    writes.operations.insert(chunk, position);
+                }
+            }
+            "SETVERSION" | "INCVERSION" => {
+                if let Some(chunk) = field(0).filter(|id| writes.locked_chunks.contains_key(id)) {
+                    writes.operations.entry(chunk).or_default();
+                }
+            }
+            "UNLOCK" | "CHUNKDEL" | "ROLLBACK" => {
+                if let Some(chunk) = field(if line.operation == "ROLLBACK" { 3 } else { 0 }) {
+                    writes.locked_chunks.remove(&chunk);
+                    writes.operations.remove(&chunk);
+                }
+            }
+            _ => {}
         }
     }
     Ok(())

@@ -16,10 +16,10 @@ use moosefs::protocol::ReleaseVersion;
 use node_files::ha;
 use rustix::process::{Pid, setpriority_process};
 
-use super::history::{AppliedHistory, for_each_change_from};
+use super::history::AppliedHistory;
 use super::process::WarmProcess;
 use super::requirements;
-use crate::data::metadata::changes::{self, ChangeSequence};
+use crate::data::metadata::changes::{self, ChangeSequence, for_each_change_from};
 use crate::data::metadata::{self, base, corrections, sessions};
 use crate::data::start::apply_oom_setting;
 use crate::host::files;

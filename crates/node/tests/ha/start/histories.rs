@@ -30,6 +30,8 @@ pub struct CrashHistory {
     pub changes: Vec<GeneratedChange>,
     /// The index of the first change that the start check gets to see.
     pub first_visible: usize,
+    /// The IDs of the chunks that it allocates.
+    pub chunk_ids: std::ops::Range<u64>,
 }
 
 /// The inode of a directory and a name in it.
@@ -81,11 +83,14 @@ pub struct HistoryGenerator {
     next_inode: u32,
     freed: VecDeque<(u32, u32)>,
     reusable: BTreeSet<u32>,
+    /// The chunks of the purged files.
+    pub purged_chunks: BTreeSet<u64>,
     /// The files of the current history. This field and the following ones are reset for each
     /// history.
     history_inodes: Vec<u32>,
     directories: Vec<(u32, u32)>,
     writes: Vec<PendingWrite>,
+    first_chunk: u64,
 }
 
 impl HistoryGenerator {
@@ -105,9 +110,11 @@ impl HistoryGenerator {
             next_inode: 2,
             freed: VecDeque::new(),
             reusable: BTreeSet::new(),
+            purged_chunks: BTreeSet::new(),
             history_inodes: Vec::new(),
             directories: Vec::new(),
             writes: Vec::new(),
+            first_chunk: 1,
         }
     }
 
@@ -123,6 +130,7 @@ impl HistoryGenerator {
 
     /// Generates the next history, in three new directories with different trash times.
     pub fn next_history(&mut self) -> CrashHistory {
+        self.first_chunk = self.next_chunk;
         self.now += 1;
         (self.history_inodes, self.directories, self.writes) = Default::default();
         for hours in [24, 1, 0] {
@@ -152,7 +160,8 @@ impl HistoryGenerator {
         let after = self.rng.random_range(3..60);
         self.generate_changes(after, unusual_per_mille, 1);
         let first_visible = if self.chance(500) { 0 } else { self.rng.random_range(0..=old) };
-        CrashHistory { changes: std::mem::take(&mut self.changes), first_visible }
+        let chunk_ids = self.first_chunk..self.next_chunk;
+        CrashHistory { changes: std::mem::take(&mut self.changes), first_visible, chunk_ids }
     }
 
     /// Performs random operations until `count` more changes are logged. The clock advances by at
@@ -413,6 +422,7 @@ impl HistoryGenerator {
     /// Removes a file from the model, drops its chunks and frees its inode.
     fn purge_file(&mut self, inode: u32) {
         let file = self.files.remove(&inode).unwrap();
+        self.purged_chunks.extend(&file.chunks);
         self.drop_chunk_references(file.chunks);
         self.freed.push_back((inode, self.now));
     }
@@ -616,10 +626,11 @@ impl HistoryGenerator {
         });
     }
 
-    /// Deletes a recent chunk that is neither referenced, locked nor part of a pending write.
+    /// Deletes a chunk that is neither referenced, locked nor part of a pending write. Those of
+    /// earlier histories stay, because the model lacks what the start check has done to them.
     fn delete_chunk(&mut self) {
         let is_in_use = |id: u64| self.writes.iter().any(|w| w.chunk == id || w.before == id);
-        let gone = self.chunks.iter().rev().take(50).find(|(id, c)| {
+        let gone = self.chunks.range(self.first_chunk..).rev().find(|(id, c)| {
             c.reference_count == 0 && c.locked_until < self.now && !is_in_use(**id)
         });
         if let Some((id, version)) = gone.map(|(id, c)| (*id, c.version)) {

@@ -2,6 +2,7 @@
 //! 3.0.117 left behind. Start with [`run_start_check`].
 
 use std::fs;
+use std::net::SocketAddrV4;
 use std::path::Path;
 
 use crate::ha::sandbox::{MasterSandbox, lossy_text};
@@ -42,6 +43,35 @@ pub fn run_start_check(node: &MasterSandbox) -> Result<String, String> {
 pub fn edit_data_file(node: &MasterSandbox, file: &str, edit: impl Fn(Vec<u8>) -> Vec<u8>) {
     let path = node.path("data/mfs").join(file);
     fs::write(&path, edit(fs::read(&path).unwrap())).unwrap();
+}
+
+/// Replaces the chunkservers of the fixture `m1.crash2` with `servers`. A start asks them about
+/// operations in progress, and the fixture's own addresses are not on this machine.
+pub fn set_known_chunkservers(node: &MasterSandbox, servers: &[SocketAddrV4]) {
+    edit_data_file(node, "metadata.mfs.back", |all| {
+        let at = all.windows(8).position(|w| w == b"CSDB 1.3").unwrap() + 8;
+        let length =
+            usize::try_from(u64::from_be_bytes(all[at..at + 8].try_into().unwrap())).unwrap();
+        let mut section = u32::try_from(servers.len()).unwrap().to_be_bytes().to_vec();
+        for (id, server) in (1_u16..).zip(servers) {
+            section.extend(server.ip().octets());
+            section.extend(server.port().to_be_bytes());
+            section.extend(id.to_be_bytes());
+            section.extend([0; 5]);
+        }
+
+        [&all[..at], &(section.len() as u64).to_be_bytes(), &section, &all[at + 8 + length..]]
+            .concat()
+    });
+
+    let log = node.read("data/mfs/changelog.0.mfs");
+    let kept = |l: &str| {
+        l.split_once("|CSDBOP(").map_or(l.to_owned(), |(head, _)| format!("{head}|IDLE()"))
+    };
+    node.write(
+        "data/mfs/changelog.0.mfs",
+        &log.lines().map(|l| kept(l) + "\n").collect::<String>(),
+    );
 }
 
 /// Returns the sorted names of the files in all quarantine directories on the volume.
@@ -587,8 +617,9 @@ fn changelogs_are_read_oldest_first() {
 #[test]
 fn locks_of_writes_in_progress_are_released_once() {
     let node = master_with_fixture("m1.crash2");
+    set_known_chunkservers(&node, &[]);
     let whole = node.read("data/mfs/changelog.0.mfs");
-    // A new file is no exception: without witnesses, nothing shows whether its chunk exists.
+    // A new file is no exception: without chunkservers, nothing shows whether its chunk exists.
     let more = "203: 1795342500|WRITE(5,0,1,0):7\n\
                 204: 1795342500|CREATE(1,f,1,438,18,0,0,0):6\n\
                 205: 1795342500|WRITE(6,0,1,0):8\n\
@@ -621,6 +652,19 @@ fn locks_of_writes_in_progress_are_released_once() {
     // Another start finds nothing to do.
     assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
     assert_eq!(node.read("data/mfs/changelog.0.mfs"), after);
+}
+
+/// mfsmaster would ignore the changes that undo them without `-a`.
+#[test]
+fn postponed_operations_are_examined_after_a_clean_stop_too() {
+    let node = master_with_fixture("m1.clean1");
+    fs::create_dir_all(node.path("data/.mfs-ha")).unwrap();
+    // This one is older than the changelogs.
+    node.write("data/.mfs-ha/postponed-operations", "0 1795342500 7 1 0 0 5 0\n");
+
+    assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
+    assert!(!node.exists("data/.mfs-ha/postponed-operations"));
+    assert_eq!(run_start_check(&node), Ok(String::new()));
 }
 
 /// An UNLOCK of a chunk that was deleted in between would keep every master from starting.

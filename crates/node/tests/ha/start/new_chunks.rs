@@ -1,13 +1,18 @@
 //! Tests that a new chunk which mfsmaster logged but no chunkserver created is rolled back before
-//! the start, if that is certain.
+//! the start, if the witnesses of chunkservers without chunk commit make that certain.
 //!
 //! The module `replay` verifies that the chunks chosen are the first at their position in the file.
 
 use std::fs;
+use std::io::Read;
+use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::time::{Duration, Instant};
 
 use sha2::{Digest, Sha256};
 
-use super::metadata::{edit_data_file, run_start_check, with_metadata_fixture};
+use super::metadata::{
+    edit_data_file, run_start_check, set_known_chunkservers, with_metadata_fixture,
+};
 use crate::ha::sandbox::{MasterSandbox, lossy_text, unix_seconds};
 use crate::ha::witnesses::WitnessSandbox;
 
@@ -25,6 +30,26 @@ const ROLLBACK_CHANGE: &str = "ROLLBACK(40,0,0,4011)";
 struct ChunkCluster {
     witnesses: WitnessSandbox,
     node: MasterSandbox,
+}
+
+/// Listens on `127.0.0.NUMBER`, at `port` or else at a free one, like a chunkserver without chunk
+/// commit: it closes the connection at a request that it does not know. Returns its address.
+fn start_chunkserver(number: u8, port: u16) -> SocketAddrV4 {
+    let ip = Ipv4Addr::new(127, 0, 0, number);
+    let listener = TcpListener::bind((ip, port)).unwrap();
+    let address = SocketAddrV4::new(ip, listener.local_addr().unwrap().port());
+    std::thread::spawn(move || {
+        for mut connection in listener.incoming().flatten() {
+            let _ = connection.read(&mut [0; 4096]);
+        }
+    });
+    address
+}
+
+/// Returns an address on `127.0.0.NUMBER` at which nothing listens.
+fn unused_address(number: u8) -> SocketAddrV4 {
+    let ip = Ipv4Addr::new(127, 0, 0, number);
+    SocketAddrV4::new(ip, TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap().port())
 }
 
 /// Returns `mfschunkserver.cfg` as `provision` writes it, taken from the snapshot of that step.
@@ -67,49 +92,20 @@ impl ChunkCluster {
             witnesses,
         };
         cluster.set_known_chunkservers(&[1, 2]);
-
-        // The changelog must not register any other chunkserver.
-        let log = cluster.node.read("data/mfs/changelog.0.mfs");
-        let kept = |l: &str| {
-            l.split_once("|CSDBOP(").map_or(l.to_owned(), |(head, _)| format!("{head}|IDLE()"))
-        };
-        cluster.node.write(
-            "data/mfs/changelog.0.mfs",
-            &log.lines().map(|l| kept(l) + "\n").collect::<String>(),
-        );
         cluster.append_changes(changes, 5);
         cluster
     }
 
-    /// Rewrites the list of chunkservers in the metadata to `127.0.0.N` for each of `numbers`.
+    /// Starts a chunkserver at `127.0.0.N` for each of `numbers`, and makes them the known ones.
     fn set_known_chunkservers(&self, numbers: &[u8]) {
-        edit_data_file(&self.node, "metadata.mfs.back", |all| {
-            let at = all.windows(8).position(|w| w == b"CSDB 1.3").unwrap() + 8;
-            let length =
-                usize::try_from(u64::from_be_bytes(all[at..at + 8].try_into().unwrap())).unwrap();
-            let count = u8::try_from(numbers.len()).unwrap();
-            let mut section = vec![0, 0, 0, count];
-            for (id, number) in numbers.iter().enumerate() {
-                section.extend([
-                    127,
-                    0,
-                    0,
-                    *number,
-                    0x24,
-                    0xCE,
-                    0,
-                    u8::try_from(id).unwrap() + 1,
-                    0,
-                    0,
-                    0,
-                    0,
-                    0,
-                ]);
-            }
+        let servers = Vec::from_iter(numbers.iter().map(|number| start_chunkserver(*number, 0)));
+        set_known_chunkservers(&self.node, &servers);
+    }
 
-            [&all[..at], &(section.len() as u64).to_be_bytes(), &section, &all[at + 8 + length..]]
-                .concat()
-        });
+    /// Starts a chunkserver at `127.0.0.NUMBER`, and logs that it has joined.
+    fn add_chunkserver(&self, number: u8) {
+        let server = start_chunkserver(number, 0);
+        self.append_changes(&format!("CSDBOP(0,{},{},7)", server.ip().to_bits(), server.port()), 5);
     }
 
     /// Appends `changes`, one per line, to the changelog with a timestamp of `seconds_ago`.
@@ -156,10 +152,7 @@ fn new_chunk_that_no_chunkserver_has_is_rolled_back_once() {
     let cluster = ChunkCluster::new(INTERRUPTED_FIRST_WRITE);
     let (added, stderr) = cluster.run_check();
     assert_eq!(added, [ROLLBACK_CHANGE], "{stderr}");
-    assert!(
-        stderr.contains("1 of them had created a chunk that no chunkserver has: rolled back"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("1 chunk operations had reached no chunkserver: undone"), "{stderr}");
     assert_eq!(cluster.run_check().0, Vec::<String>::new());
     assert_eq!(
         std::fs::read_dir(cluster.witnesses.path("w1")).unwrap().count(),
@@ -261,8 +254,8 @@ fn chunk_is_not_rolled_back_if_the_changelog_is_inconclusive() {
         assert!(!stderr.contains("not certain"), "{description}: {stderr}");
     }
 
-    // Changes are missing between the creation and the write.
-    for (missing, first) in [("nothing", 1), ("ACQUIRE", 0)] {
+    // Changes are missing between the creation and the write, and the metadata were saved after it.
+    for (missing, expected) in [("nothing", ROLLBACK_CHANGE), ("ACQUIRE", "UNLOCK(4011)")] {
         let cluster = ChunkCluster::new(INTERRUPTED_FIRST_WRITE);
         let log = cluster.node.read("data/mfs/changelog.0.mfs");
         let kept: String = log
@@ -271,12 +264,13 @@ fn chunk_is_not_rolled_back_if_the_changelog_is_inconclusive() {
             .map(|line| format!("{line}\n"))
             .collect();
         cluster.node.write("data/mfs/changelog.0.mfs", &kept);
-        let next =
-            log.lines().last().unwrap().split(':').next().unwrap().parse::<u64>().unwrap() + 1;
-        let (_, found) =
-            node::metadata::locks::find_writes_in_progress(&cluster.node.path("data/mfs"), next)
-                .unwrap();
-        assert_eq!(found.len(), first, "{missing}");
+        let last: u64 = log.lines().last().unwrap().split(':').next().unwrap().parse().unwrap();
+        edit_data_file(&cluster.node, "metadata.mfs.back", |all| {
+            [&all[..8], &last.to_be_bytes(), &all[16..]].concat()
+        });
+
+        let (added, stderr) = cluster.run_check();
+        assert_eq!(added, [expected], "{missing}: {stderr}");
     }
 }
 
@@ -318,13 +312,13 @@ fn chunk_is_not_rolled_back_if_any_chunkserver_is_in_doubt() {
         }),
         ("chunkserver 127.0.0.9 is not a witness", |w| w.set_known_chunkservers(&[1, 2, 9])),
         ("there are two chunkservers at 127.0.0.2", |w| {
-            w.append_changes("CSDBOP(0,2130706434,9522,7)\n", 5);
+            w.add_chunkserver(2);
             w.append_changes(&INTERRUPTED_FIRST_WRITE.replace("40", "41").replace("f|x", "g"), 5);
         }),
         // This chunkserver joined after the metadata were saved. It is a witness, but has no disks
         // to search.
         ("chunkserver 127.0.0.3 does not report its new chunks", |w| {
-            w.append_changes("CSDBOP(0,2130706435,9422,7)\n", 5);
+            w.add_chunkserver(3);
             w.append_changes(&INTERRUPTED_FIRST_WRITE.replace("40", "41").replace("f|x", "g"), 5);
         }),
         ("no chunkserver is known", |w| w.set_known_chunkservers(&[])),
@@ -370,6 +364,29 @@ fn chunk_is_not_rolled_back_if_any_chunkserver_is_in_doubt() {
         assert!(stderr.contains(reason), "{reason}: {stderr}");
         assert!(stderr.contains("not certain"), "{reason}: {stderr}");
         assert_eq!(run_start_check(&cluster.node), Ok("-a".to_owned()));
+    }
+}
+
+/// The last change is five seconds old. A master that was up before it is taking over.
+#[test]
+fn a_chunkserver_that_is_down_is_awaited_only_by_a_master_that_has_just_booted() {
+    for (uptime, expected) in [("1.00 1.00", ROLLBACK_CHANGE), ("100.00 1.00", "UNLOCK(4011)")] {
+        let cluster = ChunkCluster::new(INTERRUPTED_FIRST_WRITE);
+        let late = unused_address(2);
+        set_known_chunkservers(&cluster.node, &[late]);
+        cluster.node.write("proc/uptime", uptime);
+
+        std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_secs(4));
+            (expected == ROLLBACK_CHANGE).then(|| start_chunkserver(2, late.port()))
+        });
+        let began = Instant::now();
+        let (added, stderr) = cluster.run_check();
+
+        assert_eq!(added, [expected], "{stderr}");
+        let is_postponed = cluster.node.exists("data/.mfs-ha/postponed-operations");
+        assert_eq!(is_postponed, expected != ROLLBACK_CHANGE, "{stderr}");
+        assert_eq!(began.elapsed() < Duration::from_secs(3), is_postponed, "{stderr}");
     }
 }
 

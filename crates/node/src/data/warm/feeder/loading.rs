@@ -14,10 +14,11 @@ use moosefs::protocol::replication::MasterFile;
 use node_files::ha;
 
 use super::{AttemptEnd, Feeder, MAX_BACKLOG_BYTES};
+use crate::data::metadata::changes::for_each_change_from;
 use crate::data::metadata::sessions;
 use crate::data::preload::{self, StartKind};
 use crate::data::warm::handover::{self, WarmMaster};
-use crate::data::warm::history::{AppliedHistory, for_each_change_from};
+use crate::data::warm::history::AppliedHistory;
 use crate::data::warm::master_link::MasterLink;
 use crate::data::warm::process::{STAGED_METADATA, StagingDirectory, WarmProcess};
 use crate::data::warm::requirements;
