@@ -10,7 +10,7 @@ use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use super::format::{INTENTS_DIRECTORY, ReplicaName, WriteIntent};
 use crate::control::ControlField;
-use crate::system::file::{self, File, O_CREAT, O_RDONLY, O_RDWR};
+use crate::system::file::{self, EEXIST, ENOENT, File, O_CREAT, O_RDONLY, O_RDWR};
 use crate::system::thread::Mutex;
 use crate::system::{self, Errno};
 
@@ -71,14 +71,20 @@ impl Disk {
         self.is_ordered.load(SeqCst)
     }
 
-    /// Creates the directory of the intents, and flushes it together with mfschunkserver's own
-    /// subdirectories. A disk on which that fails can still be read.
+    /// Prepares the disk for intents. One on which that fails can still be read.
     pub fn prepare(&self) {
-        let _ = file::create_directory(&self.join(INTENTS_DIRECTORY));
-        let _ = self.flush_directory("");
+        let _ = self.create_intents_directory();
 
         let kind = File::open(&self.join(""), O_RDONLY).and_then(|root| root.file_system_type());
         self.is_ordered.store(kind.is_ok_and(|kind| ORDERED_FILE_SYSTEMS.contains(&kind)), SeqCst);
+    }
+
+    /// Creates the directory, and flushes it together with mfschunkserver's own subdirectories.
+    fn create_intents_directory(&self) -> Result<(), Errno> {
+        match file::create_directory(&self.join(INTENTS_DIRECTORY)) {
+            Ok(()) | Err(EEXIST) => self.flush_directory(""),
+            error => error,
+        }
     }
 
     /// Stores an intent, and flushes it.
@@ -103,7 +109,11 @@ impl Disk {
 
     /// Stores an intent without a flush.
     pub fn write_intent(&self, name: ReplicaName, intent: WriteIntent) -> Result<File, Errno> {
-        let file = File::open(&self.intent_path(name), O_RDWR | O_CREAT)?;
+        let open = || File::open(&self.intent_path(name), O_RDWR | O_CREAT);
+        let file = match open() {
+            Err(ENOENT) => self.create_intents_directory().and_then(|()| open()),
+            opened => opened,
+        }?;
         file.set_length(intent.length()).map(|()| file)
     }
 

@@ -14,7 +14,7 @@ use super::descriptors::{self, Descriptor};
 use super::replica::Replica;
 use super::{node_program, registry};
 use crate::system::Errno;
-use crate::system::file::{EDQUOT, ENOSPC};
+use crate::system::file::means_full;
 
 const CSTOMA_REGISTER: u32 = 100;
 const CLTOCS_WRITE: u32 = 210;
@@ -144,7 +144,7 @@ fn send_write_status(
     let mut packet = Vec::from(packet);
     match begin_writing(chunk) {
         Ok(()) => connection.awaits_chain.store(false, SeqCst),
-        Err(ENOSPC | EDQUOT) => packet[20] = STATUS_NO_SPACE,
+        Err(errno) if means_full(errno) => packet[20] = STATUS_NO_SPACE,
         Err(_) => packet[20] = STATUS_IO_ERROR,
     }
     Some(connection.pass(fd, &packet))

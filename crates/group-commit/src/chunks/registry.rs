@@ -51,18 +51,18 @@ fn collect(first: Key, last: Key) -> Vec<Arc<Replica>> {
     REPLICAS.lock().range(first..=last).map(|(_, replica)| Arc::clone(replica)).collect()
 }
 
-/// Drops the closed replicas of a disk that have no intent, and returns those that have one.
+/// Returns the closed replicas of a disk that are to be retired, and drops the other closed ones.
 pub fn sweep(disk: &'static Disk) -> Vec<Arc<Replica>> {
-    let mut with_intent = Vec::new();
+    let mut to_retire = Vec::new();
     REPLICAS.lock().retain(|_, replica| {
         // No other thread holds a lock of a replica that only the registry owns.
         if !core::ptr::eq(replica.disk, disk) || Arc::strong_count(replica) > 1 {
             return true;
         }
 
-        let has_intent = replica.has_intent();
-        with_intent.extend(has_intent.then(|| Arc::clone(replica)));
-        has_intent
+        let is_needed = replica.needs_retirement();
+        to_retire.extend(is_needed.then(|| Arc::clone(replica)));
+        is_needed
     });
-    with_intent
+    to_retire
 }

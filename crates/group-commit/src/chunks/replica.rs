@@ -16,7 +16,7 @@ use super::connection::HeldReply;
 use super::disk::{Disk, count_flush};
 use super::format::{CHECKSUMS_BYTES, ReplicaName, WriteIntent, header_bytes_for};
 use super::workers;
-use crate::system::file::{self, EDQUOT, EIO, ENOSPC, File, O_RDONLY};
+use crate::system::file::{self, EIO, File, O_RDONLY};
 use crate::system::thread::Mutex;
 use crate::system::{Errno, process};
 
@@ -130,7 +130,7 @@ impl Replica {
 
     /// Calls `change`, which modifies the file, after the intent is on the disk.
     pub fn change<T>(&self, change: impl FnOnce() -> Result<T, Errno>) -> Result<T, Errno> {
-        self.ensure_intent(&mut self.state.lock())?;
+        tolerate_full_disk(self.ensure_intent(&mut self.state.lock()))?;
 
         let result = change();
         self.progress.lock().changed += 1;
@@ -164,7 +164,7 @@ impl Replica {
         let intent = writing_intent(self.file_length(state.name)?);
         self.disk.store_intent(state.name, intent).inspect_err(|errno| {
             // A full disk has not damaged the replica.
-            if ![ENOSPC, EDQUOT].contains(errno) {
+            if !file::means_full(*errno) {
                 self.record_failure(state.name, *errno);
             }
         })?;
@@ -177,11 +177,11 @@ impl Replica {
         let intent = writing_intent(File::open(from, O_RDONLY)?.length()?);
 
         let mut state = self.state.lock();
-        self.disk.store_intent_in_order(to, intent)?;
+        let is_stored = tolerate_full_disk(self.disk.store_intent_in_order(to, intent))?;
         file::rename(from, &self.disk.join(&to.path()))?;
 
         state.use_name(to);
-        state.intent = Some(intent);
+        state.intent = is_stored.then_some(intent);
         state.has_new_name = true;
         state.awaits_open = state.file.is_none();
         state.is_unsettled = false;
@@ -195,7 +195,7 @@ impl Replica {
         state.use_name(from);
         if from.version != INCOMPLETE_VERSION && state.intent != Some(WriteIntent::Creating) {
             state.awaits_open = state.file.is_none();
-            return self.ensure_intent(&mut state);
+            return tolerate_full_disk(self.ensure_intent(&mut state)).map(drop);
         }
 
         drop(state);
@@ -310,11 +310,12 @@ impl Replica {
         progress.replies.drain(..).for_each(|(_, reply)| reply.fail());
     }
 
-    /// Returns whether there is an intent that this process may remove. After a failed flush, the
-    /// intent is left to the next recovery.
-    pub fn has_intent(&self) -> bool {
+    /// Returns whether [`Self::retire`] has yet to be called. After a failed flush, the intent is left
+    /// to the next recovery.
+    pub fn needs_retirement(&self) -> bool {
         let state = self.state.lock();
-        (state.intent.is_some() || !state.former_names.is_empty()) && self.check_intact().is_ok()
+        let has_intent = state.intent.is_some() || !state.former_names.is_empty();
+        (has_intent || state.has_new_name) && self.check_intact().is_ok()
     }
 
     /// Returns the number of the last change, if mfschunkserver has finished with the file.
@@ -340,6 +341,7 @@ impl Replica {
             let _ = self.disk.write_intent(state.name, WriteIntent::Unsettled);
         }
         self.remove_intents(&mut state);
+        state.has_new_name = false;
     }
 
     fn remove_intents(&self, state: &mut FileState) {
@@ -363,4 +365,14 @@ impl FileState {
 
 fn writing_intent(file_length: u64) -> WriteIntent {
     WriteIntent::Writing { header_bytes: header_bytes_for(file_length) }
+}
+
+/// Lets an operation of the master continue without an intent if the disk is full, and returns
+/// whether the intent was stored. mfschunkserver would take any error for damage. The worst that a
+/// crash can then leave is a replica that it recognises as damaged.
+fn tolerate_full_disk(stored: Result<(), Errno>) -> Result<bool, Errno> {
+    match stored {
+        Err(errno) if file::means_full(errno) => Ok(false),
+        stored => stored.map(|()| true),
+    }
 }

@@ -13,8 +13,9 @@ pub const O_CLOEXEC: c_int = 0o2_000_000;
 
 pub const ENOENT: Errno = 2;
 pub const EIO: Errno = 5;
-pub const ENOSPC: Errno = 28;
-pub const EDQUOT: Errno = 122;
+pub const EEXIST: Errno = 17;
+const ENOSPC: Errno = 28;
+const EDQUOT: Errno = 122;
 
 const F_OK: c_int = 0;
 
@@ -109,6 +110,11 @@ pub fn original_ftruncate(fd: c_int, length: i64) -> c_int {
 /// Closes what `fd` stands for, and keeps the number in use.
 pub fn replace_with_null(fd: c_int) -> Result<(), Errno> {
     check_result(dup2(File::open(c"/dev/null", O_RDWR)?.0, fd)).map(drop)
+}
+
+/// Returns whether an error says that a file system has no space or no inode left.
+pub fn means_full(errno: Errno) -> bool {
+    matches!(errno, ENOSPC | EDQUOT)
 }
 
 /// Returns whether `path` exists.

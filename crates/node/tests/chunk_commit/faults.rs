@@ -1,5 +1,6 @@
 //! Tests disks that are slow, full or fail to flush.
 
+use std::fs;
 use std::time::{Duration, Instant};
 
 use super::cluster::{CHUNK_DAMAGED, CREATE, SET_VERSION, for_each_release};
@@ -46,10 +47,14 @@ fn a_disk_without_space_for_an_intent_keeps_its_replica() {
 
         let injection = server.inject("ftruncate", "error=ENOSPC");
         assert_eq!(server.writer(1, 1).wait(), Err(STATUS_NO_SPACE));
+        assert_eq!(server.order(SET_VERSION, 1, &[2, 1]), 0);
+        assert_eq!(server.writer(1, 2).wait(), Err(STATUS_NO_SPACE));
         drop(injection);
 
-        server.writer(1, 1).write(0, &pattern(2, BLOCK)).finish();
-        assert_eq!(server.holds(1, 1, &pattern(2, BLOCK)), Ok(true));
+        // Nor does it matter if the directory could not be created.
+        fs::remove_dir_all(server.disks[0].path.join(".write-intents")).unwrap();
+        server.writer(1, 2).write(0, &pattern(2, BLOCK)).finish();
+        assert_eq!(server.holds(1, 2, &pattern(2, BLOCK)), Ok(true));
     });
 }
 
