@@ -97,7 +97,7 @@ stages:
   - id: chunkservers
     title: Chunkservers
     on: chunkservers
-    steps: [chunk-disks, chunkserver-config, chunkserver-running]
+    steps: [chunk-disks, chunk-commit, chunkserver-config, chunkserver-running]
   - id: auth-code
     title: Chunkservers take a new AUTH_CODE
     on: chunkservers
@@ -147,3 +147,7 @@ stages:
     on: masters
     after: [in-sync]
     steps: [rebuild-finish]
+  - id: durable-writes
+    title: Running chunkservers follow sync_writes
+    on: chunkservers
+    steps: [chunk-commit-restart, chunk-commit-cleanup]

@@ -14,6 +14,7 @@ pub mod block;
 pub mod boot;
 pub mod capability;
 pub mod checkup;
+pub mod chunk_commit;
 pub mod cluster;
 pub mod commit_latency;
 pub mod conversion;
@@ -247,6 +248,9 @@ pub struct HostFacts {
     pub packages: package::PackageFacts,
     /// Chunkservers only: the ids of the MooseFS file system that they belong to.
     pub identity: identity::ChunkserverIdentity,
+    /// Chunkservers only: what the node program reports about each one. Read it through
+    /// [`Self::chunk_commit_state`].
+    pub chunk_commit: chunk_commit::ChunkCommitStates,
     /// Disks and volumes.
     pub blocks: block::BlockDeviceFacts,
     pub mounts: mount::MountFacts,
@@ -256,7 +260,7 @@ pub struct HostFacts {
     pub firewall: firewall::FirewallFacts,
     /// Masters only: DRBD and its backing volume.
     pub drbd: drbd::DrbdFacts,
-    /// Masters only: the installed node program, which the HA agent's script calls.
+    /// The installed node program, on the nodes that may need it.
     pub node_program: node_program::NodeProgramFacts,
     /// Masters only: the state of the HA agent.
     pub ha_agent: ha_agent::HaAgentFacts,

@@ -236,6 +236,7 @@ const RULES: &[HealthRule] = &[
     ("chunkserver-version", rules::chunkservers::check_chunkserver_versions),
     ("chunkserver-maintenance", rules::chunkservers::check_chunkserver_maintenance),
     ("chunkserver-load", rules::chunkservers::check_chunkserver_load),
+    ("sync-writes", rules::chunk_commit::check_chunk_commit),
     ("disks", rules::disks::check_chunkserver_disks),
     ("space", rules::disks::check_cluster_space),
     ("storage-classes", rules::classes::check_storage_classes),

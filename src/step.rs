@@ -112,6 +112,8 @@ pub struct RunOptions {
     pub unmount: moosefs::unmount::UnmountRequest,
     /// Whether remounts are left to a later run, because the operator has not agreed to them.
     pub defers_remounts: bool,
+    /// The nodes whose chunkservers may restart in order to follow `chunkservers.sync_writes`.
+    pub restarting_nodes: BTreeSet<String>,
     /// The removal of the cluster that the operator confirmed.
     pub removal: Option<lifecycle::removal::ClusterRemovalOptions>,
     /// Whether a removal leaves MooseFS's daemons, their configuration and the mounts in place.
@@ -238,6 +240,7 @@ pub const ALL_STEPS: &[&[StepDefinition]] = &[
     ha_agent::alerts::STEPS,
     moosefs::metalogger::STEPS,
     moosefs::chunk_disk::STEPS,
+    moosefs::chunk_commit::STEPS,
     moosefs::chunkserver::STEPS,
     moosefs::tenant::STEPS,
     moosefs::client::STEPS,

@@ -12,9 +12,9 @@ use remote::{CommandRequest, RemoteError, Transport, shell};
 use crate::fact::conversion::ConversionPhase;
 use crate::fact::holder::{self, HoldersByMount, MountUse};
 use crate::fact::{
-    FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent,
-    identity, inventory_copy, journal, maintenance, moosefs, mount, network, node_program,
-    open_files, package, scheduler, system, unit, witness,
+    FactError, HostFacts, ProbeOutputs, ShellProbe, block, chunk_commit, drbd, file, firewall,
+    ha_agent, identity, inventory_copy, journal, maintenance, moosefs, mount, network,
+    node_program, open_files, package, scheduler, system, unit, witness,
 };
 use crate::inventory::layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -42,8 +42,17 @@ const EXPENSIVE_PROBES: &[&str] = &[
 
 /// The probes whose output the debug log may show. The others read configuration files, mount
 /// options or repository addresses.
-const LOGGED_PROBES: &[&str] =
-    &["block", "identity", "maintenance", "network", "pending", "program", "system", "units"];
+const LOGGED_PROBES: &[&str] = &[
+    "block",
+    chunk_commit::NAME,
+    "identity",
+    "maintenance",
+    "network",
+    "pending",
+    "program",
+    "system",
+    "units",
+];
 
 /// Returns all probes that apply to a node, according to its roles.
 pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
@@ -77,6 +86,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         let disks: Vec<&str> = node.disks.iter().map(|disk| disk.path.as_str()).collect();
         probes.push(identity::identity_probe(&first.id_file(), &disks));
     }
+    probes.extend(chunk_commit::chunk_commit_probe(node));
     if needs_network_facts(node) {
         probes.push(network::network_probe());
     }
@@ -170,6 +180,10 @@ pub fn parse_host_facts(
         mounts: mount::parse_mounts(output_of("mounts")?)?,
         firewall: firewall::parse_firewall(output_of(firewall::NAME)?)?,
         node_program: node_program::parse_node_program_facts(output_text(outputs, "program")),
+        chunk_commit: chunk_commit::parse_chunk_commit_states(output_text(
+            outputs,
+            chunk_commit::NAME,
+        )),
         witness: witness::parse_witness_facts(output_text(outputs, witness::NAME))?,
         jobs: outputs.get(scheduler::NAME).map(scheduler::parse_jobs_state),
         inventory_copy_checksum: inventory_copy::parse_inventory_copy_checksum(output_text(

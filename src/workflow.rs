@@ -8,6 +8,7 @@
 
 pub mod backup;
 pub mod change;
+pub mod chunk_commit;
 pub mod commit_speed;
 pub mod copies;
 pub mod daemons;
@@ -33,6 +34,7 @@ pub mod rebuild;
 pub mod requirements;
 pub mod restore_transfer;
 pub mod resync_source;
+pub mod rolling_restart;
 pub mod saved_copy;
 pub mod screen;
 pub mod shared_chunks;

@@ -10,6 +10,7 @@ mod contract;
 mod reboot;
 mod screen;
 mod scripting;
+mod sync_writes;
 
 use std::path::Path;
 use std::process::Command;

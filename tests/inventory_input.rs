@@ -217,13 +217,21 @@ fn memory_durability_is_refused_with_each_conflicting_setting() {
     let conflicts = [
         (["protocol: A", "", secret, ""], "needs DRBD protocol C: with A"),
         (["protocol: B", "", secret, ""], "needs DRBD protocol C: with B"),
-        (["", "", secret, "chunkservers: {sync_writes: yes}"], "contradicts chunkservers.sync"),
         (["", "", &no_group_commit, ""], "needs group commit"),
         (["", "master: {CHANGELOG_SAVE_MODE: 1}", secret, ""], "needs CHANGELOG_SAVE_MODE = 2"),
         (["", "", "", ""], "needs ha.witness_secret"),
     ];
 
     inventory("memory", ["protocol: C", "master: {CHANGELOG_SAVE_MODE: 2}", secret, ""]).unwrap();
+    for (chunkservers, is_on) in
+        [("", true), ("sync_writes: yes", true), ("sync_writes: no", false)]
+    {
+        let section = format!("chunkservers: {{{chunkservers}}}");
+        let cluster = inventory("memory", ["", "", secret, &section]).unwrap().cluster;
+        assert_eq!(cluster.sync_writes, is_on, "{section}");
+        assert_eq!(cluster.memory_commit_conflict(), None);
+    }
+
     for (settings, problem) in conflicts {
         let cluster = inventory("disks", settings).unwrap().cluster;
         // A missing secret can simply be added.

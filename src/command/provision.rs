@@ -21,6 +21,7 @@ use crate::step::moosefs::exports;
 use crate::step::storage::drbd;
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::change::{self, secret_replacement_warning};
+use crate::workflow::chunk_commit::ChunkserverRestarts;
 use crate::workflow::commit_speed::{measure_commit_speed, preview_commit_speed};
 use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::inventory_copy::{is_inventory_copy_outdated, store_inventory_copy};
@@ -57,6 +58,10 @@ use crate::workflow::witnesses::wait_until_no_witness_abstains;
 /// handler, the witnesses vote, and the service switches over to the standby and
 /// back. Before that, it measures the flush latency, and says how fast a single
 /// process will be.
+///
+/// Running chunkservers restart to follow chunkservers.sync_writes: one at a time,
+/// and each only if `mfsctl ok-to-stop` allows it. --skip durable-writes leaves
+/// that to a later run.
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
 /// refused and nothing changed, 4 some hosts are not done, 5 another operator is at
@@ -125,15 +130,16 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     operation.summarizes_plans = true;
 
     let state = operation.lock_and_observe("provision", args.dry_run, &hosts)?;
-    let failover_test = plan(&mut operation, args, &mut job, state)?;
+    let (restarts, failover_test) = plan(&mut operation, args, &mut job, state)?;
     let evaluation = evaluate(&mut operation, args, &job, accepted)?;
     if args.dry_run {
         if job.plan.is_empty() && failover_test.is_none() {
             context.record_nothing_to_do();
         }
+        job.plan.notes.extend(restarts.describe_refused());
         return report_dry_run(&mut operation, args, &job, evaluation);
     }
-    let applied = act(&mut operation, args, job, evaluation, failover_test)?;
+    let applied = act(&mut operation, args, job, evaluation, restarts, failover_test)?;
     verify(&mut operation, applied)
 }
 
@@ -159,13 +165,13 @@ struct AppliedPlan<'a> {
 }
 
 /// Plans `job` from `state`, and observes further hosts if the plan depends on them. Returns the
-/// failover test if one is due.
+/// restarts of chunkservers that follow the plan, and the failover test if one is due.
 fn plan<'a>(
     operation: &mut Operation<'a>,
     args: &ProvisionArgs,
     job: &mut PlaybookJob,
     state: ClusterState,
-) -> Result<Option<FailoverTest<'a>>> {
+) -> Result<(ChunkserverRestarts, Option<FailoverTest<'a>>)> {
     let cluster = operation.cluster;
     // A limited run may be needed to bring back the witnesses or the standby.
     if args.limit.is_none() && args.only.is_empty() {
@@ -179,6 +185,9 @@ fn plan<'a>(
         job.replan(operation.observe_hosts(&unobserved))?;
     }
 
+    let restarts = ChunkserverRestarts::schedule(operation, job)?;
+    job.plan.notes.extend(restarts.describe_scheduled());
+
     let is_partial_run = args.limit.is_some() || !args.only.is_empty() || !args.skip.is_empty();
     let failover_test = FailoverTest::decide(cluster, job, is_partial_run, args.no_failover_test);
     // Only the first run on a new cluster has a failover test, even if it skips it.
@@ -188,7 +197,7 @@ fn plan<'a>(
         job.plan.notes.extend(preview_commit_speed(operation, &job.state));
         job.plan.notes.push(test.describe());
     }
-    Ok(failover_test)
+    Ok((restarts, failover_test))
 }
 
 /// Runs the safety checks of the plan, and prints the unmet requirements and the warnings.
@@ -226,8 +235,9 @@ fn evaluate(
 fn act<'a>(
     operation: &mut Operation<'a>,
     args: &ProvisionArgs,
-    job: PlaybookJob,
+    mut job: PlaybookJob,
     evaluation: Evaluation,
+    restarts: ChunkserverRestarts,
     failover_test: Option<FailoverTest<'a>>,
 ) -> Result<AppliedPlan<'a>> {
     let requirements = evaluation.requirements;
@@ -257,7 +267,9 @@ fn act<'a>(
         .collect();
     let has_outdated_copy = is_inventory_copy_outdated(operation.cluster, &job.state);
 
-    let results = operation.converge(job)?;
+    restarts.remove_from_plan(&mut job)?;
+    let mut results = operation.converge(job)?;
+    restarts.run(operation, &mut results)?;
     Ok(AppliedPlan {
         results,
         requirements,

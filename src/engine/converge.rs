@@ -44,6 +44,12 @@ impl<'a> PlaybookJob<'a> {
         Ok(Self { playbook, cluster, scope, options, state, plan })
     }
 
+    /// Changes the options of the run and computes the plan again.
+    pub fn change_options(&mut self, change: impl FnOnce(&mut RunOptions)) -> Result<()> {
+        change(&mut self.options);
+        self.replan(ClusterState::new())
+    }
+
     /// Merges newly observed hosts into the state and computes the plan again.
     pub fn replan(&mut self, observed: ClusterState) -> Result<()> {
         self.state.extend(observed);

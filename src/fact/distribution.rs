@@ -46,6 +46,9 @@ pub struct Distribution {
     pub has_lvm_devices_file: bool,
     /// Whether the distribution has its own MooseFS packages.
     pub has_own_moosefs: bool,
+    /// Whether systemd runs a command with the prefix `+` as root and outside the unit's sandbox,
+    /// as it does since version 231.
+    pub has_privileged_exec_prefix: bool,
 }
 
 /// Where the kernel module of DRBD comes from.
@@ -77,6 +80,7 @@ const DEBIAN_13: Distribution = Distribution {
     sets_keepalived_nice: false,
     has_lvm_devices_file: false,
     has_own_moosefs: true,
+    has_privileged_exec_prefix: true,
 };
 const DEBIAN_12: Distribution = Distribution { has_new_libfuse: false, ..DEBIAN_13 };
 const DEBIAN_11: Distribution = Distribution {
@@ -123,6 +127,7 @@ const ENTERPRISE_LINUX_10: Distribution = Distribution {
     sets_keepalived_nice: false,
     has_lvm_devices_file: true,
     has_own_moosefs: false,
+    has_privileged_exec_prefix: true,
 };
 const ENTERPRISE_LINUX_9: Distribution =
     Distribution { has_new_libfuse: false, ..ENTERPRISE_LINUX_10 };
@@ -140,6 +145,7 @@ const ENTERPRISE_LINUX_7: Distribution = Distribution {
     has_drbd9: false,
     old_keepalived: Some(ReleaseVersion::new(1, 3, 5)),
     sets_keepalived_nice: true,
+    has_privileged_exec_prefix: false,
     ..ENTERPRISE_LINUX_8
 };
 

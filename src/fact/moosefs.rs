@@ -119,17 +119,10 @@ pub struct ChunkDirFacts {
     pub foreign: Vec<String>,
     /// Space of the file system it lies on.
     pub space: Option<FilesystemSpace>,
-    pub sync_writes: SyncWritesState,
-}
-
-/// Which chunks of a data directory mfsctl has made synchronous.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum SyncWritesState {
-    #[default]
-    Off,
-    /// A change was interrupted, or the directory was copied without its attributes.
-    Partial,
-    On,
+    /// Whether it has the marker of an earlier release, which gave its chunks the attribute `S`.
+    pub has_sync_attribute: bool,
+    /// Whether it has the directory in which chunk commit marks the chunks that are being written.
+    pub has_write_intents: bool,
 }
 
 /// Space of a file system, in bytes.

@@ -22,6 +22,8 @@ pub struct UnitFacts {
     pub enabled: String,
     /// systemd knows that unit files on disk changed and wants a daemon-reload.
     pub needs_reload: bool,
+    /// The main process of a service that runs.
+    pub main_pid: Option<u32>,
 }
 
 impl UnitFacts {
@@ -54,8 +56,8 @@ impl UnitFactsByName {
 
 /// Builds the probe for the state of the units with these full names.
 pub fn unit_probe(names: &[String]) -> ShellProbe {
-    let show = "systemctl show -p Id,LoadState,ActiveState,SubState,UnitFileState,NeedDaemonReload \
-                --";
+    let show = "systemctl show -p \
+                Id,LoadState,ActiveState,SubState,MainPID,UnitFileState,NeedDaemonReload --";
     // Without a name systemctl would show the manager itself.
     let mut script = if names.is_empty() {
         ":\n".to_owned()
@@ -94,6 +96,7 @@ pub fn parse_units(output: &str) -> Result<UnitFactsByName, FactError> {
                 "SubState" => unit.sub = value,
                 "UnitFileState" => unit.enabled = value,
                 "NeedDaemonReload" => unit.needs_reload = value == "yes",
+                "MainPID" => unit.main_pid = value.parse().ok().filter(|pid| *pid != 0),
                 "Off" => unlinked_instances.push(value),
                 _ => {}
             }

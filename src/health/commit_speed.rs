@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn a_setting_that_would_be_refused_gets_no_figure() {
         let mut cluster = reference_cluster();
-        cluster.sync_writes = true;
+        cluster.drbd.protocol = 'B';
 
         assert_eq!(
             forecast_speed(&cluster, Some(0.1), None)[2],
-            "`ha.durability: memory` is faster, but chunkservers.sync_writes rules it out"
+            "`ha.durability: memory` is faster, but drbd.protocol rules it out"
         );
     }
 }

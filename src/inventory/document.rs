@@ -165,7 +165,7 @@ impl InventoryDocument {
             ha_at: f.position_of("ha"),
             repositories,
             firewall: firewall.unwrap_or(true),
-            sync_writes: sync_writes.unwrap_or(false),
+            sync_writes: sync_writes.unwrap_or(true),
             exports,
             exports_at: f.position_of("exports"),
             topology: topology.unwrap_or_default(),
@@ -227,8 +227,8 @@ impl InventoryDocument {
 
         f.key(
             "sync_writes",
-            "whether data is on disk before a write is acknowledged, which slows writes down; \
-             default no",
+            "whether data is on disk before a write is acknowledged; without that, a power cut can \
+             corrupt files; default yes",
         )
         .bool()
     }

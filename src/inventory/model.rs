@@ -99,8 +99,7 @@ pub struct Cluster {
     pub ha: HaConfig,
     pub repositories: RepositoryConfig,
     pub firewall: bool,
-    /// Whether the chunkservers' disks are written synchronously.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    /// Whether the chunkservers acknowledge only what is on their disks.
     pub sync_writes: bool,
     /// Lines of mfsexports.cfg, tenants' lines included, in order.
     pub exports: Vec<ExportRule>,
@@ -185,7 +184,6 @@ impl Cluster {
         let save_mode = self.moosefs.master.get("CHANGELOG_SAVE_MODE");
         let conflicts = [
             (self.drbd.protocol != 'C', "drbd.protocol"),
-            (self.sync_writes, "chunkservers.sync_writes"),
             (self.ha.group_commit == GroupCommitMode::No, "ha.group_commit"),
             (save_mode.is_some_and(|mode| mode != "2"), "moosefs.master.CHANGELOG_SAVE_MODE"),
         ];

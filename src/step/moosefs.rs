@@ -4,6 +4,7 @@
 
 pub mod auth_code;
 pub mod cgi;
+pub mod chunk_commit;
 pub mod chunk_disk;
 pub mod chunk_mounts;
 pub mod chunkserver;
@@ -17,7 +18,6 @@ pub mod identity;
 pub mod instances;
 pub mod master;
 pub mod metalogger;
-pub mod sync_writes;
 pub mod tenant;
 pub mod unmount;
 pub mod version_limits;

@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::{Command, Output};
 
+use agent_status::FlushCounters;
+
 use crate::fact::HostFacts;
 use crate::fact::block::{BlockDevice, DeviceScan, LogicalVolume};
+use crate::fact::chunk_commit::{ChunkCommitActivity, ChunkCommitState};
 use crate::fact::file::{FileAttributes, FileFact};
 use crate::fact::moosefs::{DaemonProcess, MetadataHeader};
 use crate::fact::mount::MountEntry;
@@ -245,6 +248,15 @@ impl StepFixture {
         self.facts_mut(node).units.0.insert(name.to_owned(), unit);
     }
 
+    /// Records that the chunkservers of `node` run in their units, with pid 77 and in this `state`.
+    pub fn run_chunkservers(&mut self, node: &str, state: &ChunkCommitState) {
+        let definition = self.cluster.node(node).unwrap().clone();
+        self.add_process(node, "mfschunkserver");
+        for server in definition.chunkservers() {
+            self.facts_mut(node).set_chunk_commit_state(server, state.clone());
+        }
+    }
+
     /// Records that `source` is mounted at `target` on `node`.
     pub fn add_mount(&mut self, node: &str, source: &str, target: &str, fs: &str) {
         let mounted = MountEntry {
@@ -404,6 +416,30 @@ impl StepFixture {
             }
         }
     }
+}
+
+impl HostFacts {
+    /// Records that the unit of `server` runs, with pid 77 and in this `state`.
+    pub fn set_chunk_commit_state(&mut self, server: Chunkserver, state: ChunkCommitState) {
+        let unit = UnitFacts {
+            load: "loaded".into(),
+            active: "active".into(),
+            enabled: "enabled".into(),
+            main_pid: Some(77),
+            ..UnitFacts::default()
+        };
+        self.units.0.insert(server.unit(), unit);
+        self.chunk_commit.insert(server.files().unit_name(), state);
+    }
+}
+
+/// Returns the state of a chunkserver with pid 77 that has flushed 16 writes at a time, in 2.5 ms.
+pub fn active_chunk_commit() -> ChunkCommitState {
+    ChunkCommitState::Active(ChunkCommitActivity {
+        pid: 77,
+        counters: FlushCounters { changes: 1600, flushes: 100, microseconds: 250_000 },
+        ..ChunkCommitActivity::default()
+    })
 }
 
 /// Returns the planning function of the step with this name.

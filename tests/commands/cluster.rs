@@ -10,6 +10,8 @@ use mfsctl::step::ha_agent::installation::node_program;
 use remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
 use remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, shell};
 
+use super::sync_writes::{LibraryStates, simulate_chunk_commit};
+
 /// The inventory of the fake cluster. Its addresses are those in the captured responses.
 pub const INVENTORY: &str = "\
 name: fake
@@ -99,6 +101,7 @@ struct FakeClusterState {
     tail: TailState,
     /// Whether `m1` is Primary without serving, as during an attempt to start mfsmaster.
     is_starting: bool,
+    libraries: LibraryStates,
     active: Option<&'static str>,
     down: BTreeSet<&'static str>,
     unmounted: bool,
@@ -128,6 +131,7 @@ const NODES: [(&str, &str); 7] = [
 /// - `slow`: `m1` demotes so slowly that `m2` takes over only while the switchover is being undone;
 /// - `warm`: the standby has the metadata in memory;
 /// - `reboot [VARIANT]`: the nodes can reboot, as [`super::reboot::simulate_reboots`] describes;
+/// - `library [VARIANT]`: the chunkservers need a restart, as [`simulate_chunk_commit`] describes;
 /// - `idle`: neither master serves;
 /// - `offline`: no node answers;
 /// - `alone VARIANT`: `m2` is off, and `m1` does not serve. With `awaiting`, `m1` waits for the tail
@@ -151,7 +155,9 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
     let has_active_master = newer
         || labelled
-        || matches!(words[0], "" | "slow" | "overtaken" | "warm" | "reboot" | "new");
+        || matches!(words[0], "" | "slow" | "overtaken" | "warm" | "reboot" | "new" | "library");
+    let has_single_replicas = words.contains(&"single");
+    let libraries = LibraryStates::default();
     let state = Arc::new(Mutex::new(FakeClusterState {
         newer,
         active: has_active_master.then_some("m1"),
@@ -167,6 +173,7 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
             _ => TailState::NotNeeded,
         },
         is_starting: scenario == "alone starting",
+        libraries: libraries.clone(),
         down: BTreeSet::new(),
         unmounted: false,
         stopped: BTreeSet::new(),
@@ -225,6 +232,14 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         if words[0] == "reboot" {
             super::reboot::simulate_reboots(&host, node, words.get(1).copied().unwrap_or_default());
         }
+        if words[0] == "library" {
+            simulate_chunk_commit(
+                &host,
+                node,
+                words.get(1).copied().unwrap_or_default(),
+                &libraries,
+            );
+        }
         if words[0] == "unmountable" {
             host.on_command("mfs-ha side", FakeReply::ok(split_brain_side_output(node)));
             host.on(
@@ -239,6 +254,9 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         );
         host.serve_tcp(9421, move |requests| match serving.lock().unwrap().active == Some(node) {
             true if labelled => add_label_to_storage_class(replay_captured_responses(requests)),
+            true if has_single_replicas => {
+                reduce_to_one_replica(replay_captured_responses(requests))
+            }
             true => replay_captured_responses(requests),
             false => Vec::new(),
         });
@@ -396,23 +414,36 @@ fn replay_captured_responses(requests: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Edits the master's responses so that all copies of the storage class 2 require the label A.
-fn add_label_to_storage_class(mut responses: Vec<u8>) -> Vec<u8> {
+/// Applies `edit` to the payload of each of the master's `responses` that has this `command`.
+fn edit_responses(mut responses: Vec<u8>, command: u32, edit: fn(&mut [u8])) -> Vec<u8> {
     let mut at = 0;
     while at < responses.len() {
         let number = |at: usize| u32::from_be_bytes(responses[at..at + 4].try_into().unwrap());
-        let command = number(at);
-        let length = number(at + 4) as usize;
-        if command == 543 {
-            let class =
-                at + responses[at..].windows(3).position(|record| record == [2, 1, b'2']).unwrap();
-            // After the class's counters and settings, each copy has four label groups and a
-            // number.
-            (0..6).for_each(|copy| responses[class + 69 + 18 * copy + 3] = 1);
+        let end = at + 8 + number(at + 4) as usize;
+        if number(at) == command {
+            edit(&mut responses[at + 8..end]);
         }
-        at += 8 + length;
+        at = end;
     }
     responses
+}
+
+/// Edits the master's responses so that all copies of the storage class 2 require the label A.
+fn add_label_to_storage_class(responses: Vec<u8>) -> Vec<u8> {
+    edit_responses(responses, 543, |classes| {
+        let class = classes.windows(3).position(|record| record == [2, 1, b'2']).unwrap();
+        // After the class's counters and settings, each copy has four label groups and a number.
+        (0..6).for_each(|copy| classes[class + 69 + 18 * copy + 3] = 1);
+    })
+}
+
+/// Edits the master's responses so that its chunks have goal 1 and one replica, instead of two.
+fn reduce_to_one_replica(responses: Vec<u8>) -> Vec<u8> {
+    edit_responses(responses, 517, |matrix| {
+        // Each table has 11 rows of 11 numbers. The counts fit into their last bytes.
+        let cell = |goal: usize, copies: usize| 4 * (11 * goal + copies) + 3;
+        matrix[1..].chunks_mut(4 * 11 * 11).for_each(|table| table.swap(cell(2, 2), cell(1, 1)));
+    })
 }
 
 impl FakeClusterState {
@@ -556,6 +587,7 @@ impl FakeClusterState {
                         "Id={unit}\n\
                          LoadState=loaded\n\
                          ActiveState={active}\n\
+                         MainPID=7\n\
                          UnitFileState=enabled\n\
                          NeedDaemonReload=no\n\n"
                     )
@@ -614,6 +646,7 @@ impl FakeClusterState {
                     if installed { node_program::VERSION } else { "" }
                 )
             }
+            "chunk-commit" => format!("== moosefs-chunkserver\n{}", self.libraries.status_of(node)),
             "commit-latency" => COMMIT_LATENCY_OUTPUT.to_owned(),
             "identity" => "---\n---\n".to_owned(),
             "journal" if self.newer => JOURNAL.to_owned(),

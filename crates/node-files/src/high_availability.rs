@@ -42,9 +42,10 @@ declare_files! {
     /// The unit of the warm standby.
     WARM_UNIT_FILE = "/etc/systemd/system/mfs-warm.service", Masters, Text, WithHa;
     /// The directory of the node program.
-    PROGRAM_DIR = "/usr/local/lib/mfs-ha", All, Directory, WithHa;
-    /// The node program, on masters, witnesses and the nodes with backups.
-    HA_PROGRAM = "/usr/local/lib/mfs-ha/program", All, Program, WithHa;
+    PROGRAM_DIR = "/usr/local/lib/mfs-ha", All, Directory, WithCluster;
+    /// The node program, on masters, witnesses, chunkservers and the nodes with backups.
+    /// `remove-ha` leaves it only on chunkservers.
+    HA_PROGRAM = "/usr/local/lib/mfs-ha/program", All, Program, WithCluster;
     /// The library that gives mfsmaster group commit.
     GROUP_COMMIT_LIBRARY = "/usr/local/lib/mfs-ha/group-commit.so", Masters, Program, WithHa;
     /// The source of the SELinux policy module.

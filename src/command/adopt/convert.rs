@@ -14,7 +14,7 @@ use serde_json::json;
 
 use self::inspect::OldMasterStatus;
 use super::examine::{Examination, examine_cluster};
-use super::finish::apply_stages_with;
+use super::finish::{apply_stages_with, restart_with_durable_writes};
 use super::source_builds::SourceBuildPlan;
 use super::verify::{AdoptionVerifier, forget_baseline, record_baseline};
 use super::{AdoptArgs, refusal_error};
@@ -37,6 +37,7 @@ use crate::step::lifecycle::conversion::{
 };
 use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 use crate::workflow::change;
+use crate::workflow::chunk_commit::describe_adoption_cost;
 use crate::workflow::commit_speed::{measure_commit_speed, preview_commit_speed};
 use crate::workflow::inventory_copy::store_inventory_copy;
 use crate::workflow::operation::{Operation, RunRecord};
@@ -160,6 +161,7 @@ impl<'a> ConversionRun<'_, 'a> {
         let scope = PlanScope { skip: skip.map(str::to_owned).collect(), ..PlanScope::default() };
         let mut job = PlaybookJob::new(PLAYBOOK, cluster, scope, options.clone(), state)?;
         job.plan.notes.extend(preview_commit_speed(self.operation, &job.state));
+        job.plan.notes.extend(describe_adoption_cost(self.operation.cluster));
         self.print_plan(route, &job.plan, &status, &source_builds);
         self.run_preflight_checks(route, &job, &status, has_vip)?;
         if self.args.dry_run {
@@ -394,6 +396,9 @@ impl<'a> ConversionRun<'_, 'a> {
         let options = RunOptions { defers_remounts: true, ..RunOptions::default() };
         let mut failures =
             apply_stages_with(self.operation, "provision", scope, options, &mut self.results)?;
+        if failures.is_empty() && is_complete {
+            failures = restart_with_durable_writes(self.operation, &mut self.results)?;
+        }
         failures.extend(verifier.verify(self.operation));
         self.ensure_no_failures(&failures)?;
 

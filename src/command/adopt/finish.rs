@@ -1,5 +1,5 @@
-//! The part of an adoption that follows the switchover. It does not affect the active master, and
-//! clients notice nothing. The entry point is [`finish_adoption`].
+//! The part of an adoption that follows the switchover. It does not affect the active master.
+//! The entry point is [`finish_adoption`].
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use crate::health::preflight::PostChangeCheck;
 use crate::inventory::model::NodeRole;
 use crate::playbook::plan::PlanScope;
 use crate::step::RunOptions;
+use crate::workflow::chunk_commit::ChunkserverRestarts;
 use crate::workflow::observe::{ClusterSnapshot, observe_until, take_snapshot};
 use crate::workflow::operation::Operation;
 use crate::workflow::switchover::SwitchoverDirection;
@@ -35,6 +36,9 @@ pub fn finish_adoption(
     failures.extend(adopt_chunkservers(operation, results)?);
     if failures.is_empty() && !operation.interrupt.is_requested() {
         failures = apply_stages(operation, "provision", PlanScope::default(), results)?;
+    }
+    if failures.is_empty() {
+        failures = restart_with_durable_writes(operation, results)?;
     }
 
     if !operation.interrupt.is_requested() {
@@ -81,6 +85,17 @@ fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) ->
     })
 }
 
+/// Restarts the chunkservers that still run without durable writes, as `provision` does. Adds that
+/// to `results`, and returns one line for each host that failed.
+pub fn restart_with_durable_writes(
+    operation: &mut Operation,
+    results: &mut HostResults,
+) -> Result<Vec<String>> {
+    let mut restarts = HostResults::new();
+    ChunkserverRestarts::for_adoption(operation.cluster).run(operation, &mut restarts)?;
+    Ok(merge_and_list_failures(operation, results, restarts))
+}
+
 /// Works like [`apply_stages_with`], with the options of an adoption.
 fn apply_stages(
     operation: &mut Operation,
@@ -108,10 +123,19 @@ pub fn apply_stages_with(
         options,
         state,
     )?)?;
+    Ok(merge_and_list_failures(operation, results, stage_results))
+}
+
+/// Adds `stage_results` to `results`, and returns one masked line for each host that has stopped.
+fn merge_and_list_failures(
+    operation: &Operation,
+    results: &mut HostResults,
+    stage_results: HostResults,
+) -> Vec<String> {
     let failures = run::format_stop_reasons(&stage_results)
         .iter()
         .map(|line| operation.masker.mask(line))
         .collect();
     run::merge_results(results, stage_results);
-    Ok(failures)
+    failures
 }

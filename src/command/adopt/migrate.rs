@@ -32,6 +32,7 @@ use crate::step::moosefs::master;
 use crate::step::{ClusterState, StepRefusal, facts_of};
 use crate::survey;
 use crate::workflow::change;
+use crate::workflow::chunk_commit::describe_adoption_cost;
 use crate::workflow::commit_speed::{measure_commit_speed, preview_commit_speed};
 use crate::workflow::observe::{ClusterSnapshot, take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
@@ -172,6 +173,7 @@ fn prepare_and_switch_over(
         state,
     )?;
     job.plan.notes.extend(preview_commit_speed(operation, &job.state));
+    job.plan.notes.extend(describe_adoption_cost(operation.cluster));
 
     let forecast = match reformats {
         true => REFORMAT_FORECAST.to_owned(),

@@ -2,8 +2,6 @@
 //! point is [`run_restart`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
-use std::time::Duration;
 
 use moosefs::protocol::MaintenanceMode;
 
@@ -17,7 +15,7 @@ use crate::engine::converge::PlaybookJob;
 use crate::engine::run::HostResult;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::ClusterReport;
-use crate::health::ok_to_stop::{self, StopAssessment, StopRequest, StopSafety};
+use crate::health::ok_to_stop::{StopAssessment, StopSafety};
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
@@ -30,11 +28,10 @@ use crate::step::ha_agent::MASTER_RESTART_TIMEOUT;
 use crate::step::{self, HostAction, RunOptions};
 use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
 use crate::workflow::operation::Operation;
-use crate::workflow::shared_chunks::count_shared_chunks;
-use crate::workflow::switchover::verify::StallTimer;
+use crate::workflow::rolling_restart::{
+    REPLICATION_STALL_TIMEOUT, transient_blockers, wait_until_stoppable,
+};
 
-/// Maximum time without a decrease in the chunks that lack copies, after a chunkserver came back.
-const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_secs(900);
 /// Explains the effect of a restart of mfsmaster on clients.
 const MASTER_RESTART_NOTE: &str = "clients wait until it has loaded its metadata, which can take \
                                    most of an hour with very many files";
@@ -373,21 +370,6 @@ fn restart_service(
 /// restarted.
 type BlockerBaseline = BTreeMap<NodeRole, BTreeSet<(CheckName, String)>>;
 
-/// Returns the failed checks, with their measurements, that can clear once a previously restarted
-/// service is back.
-///
-/// The number of chunks under goal is removed from the measurements: if a goal exceeds the number
-/// of chunkservers, every write changes that number, and each such chunk still has two copies.
-fn transient_blockers(assessment: &StopAssessment) -> BTreeSet<(CheckName, String)> {
-    let transient_checks =
-        [CheckName::Chunks, CheckName::OtherChunkservers, CheckName::MetaloggersLeft];
-    assessment
-        .failed_checks()
-        .filter(|r| transient_checks.contains(&r.name))
-        .map(|r| (r.name, r.stable_measurement.as_ref().unwrap_or(&r.measured).clone()))
-        .collect()
-}
-
 /// Returns the transient blockers that `--unsafe` accepts at the first service of a role. If that
 /// service `is_stopped`, chunks that lack copies are not included, because starting it brings them
 /// back.
@@ -399,15 +381,6 @@ fn baseline_blockers(
         .into_iter()
         .filter(|reason| !(is_stopped && reason.0 == CheckName::Chunks))
         .collect()
-}
-
-/// Returns whether any blocker may clear by itself. That includes disks marked for removal, whose
-/// copies are needed again until a chunkserver that missed changes has caught up, and replicas on
-/// one machine, which the master moves apart.
-fn may_clear_by_waiting(assessment: &StopAssessment) -> bool {
-    !transient_blockers(assessment).is_empty()
-        || assessment.impact.has_replicas_on_one_machine
-        || assessment.failed_checks().any(|r| r.name == CheckName::Removal)
 }
 
 /// Returns whether a service may be stopped now: it is safe, or `--unsafe` was given and all
@@ -444,54 +417,22 @@ fn wait_until_safe_to_stop(
     role: NodeRole,
     baseline: &mut BlockerBaseline,
 ) -> Result<ClusterSnapshot> {
-    let mut stall = StallTimer::default();
-    let nodes = BTreeSet::from([node.to_owned()]);
-    loop {
-        let mut snapshot = take_snapshot(operation);
-        if role == NodeRole::Chunkserver {
-            count_shared_chunks(&mut operation.fleet, &mut snapshot.report, &nodes);
-        }
-
-        let assessment = ok_to_stop::assess_stop(
-            operation.cluster,
-            &snapshot.report,
-            &StopRequest::services(&nodes, [role]),
-        )
-        .without_check(CheckName::Clients);
-        let is_stopped = is_service_stopped(&snapshot.report, node, role);
+    let may_stop = |assessment: &StopAssessment, report: &ClusterReport| {
+        let is_stopped = is_service_stopped(report, node, role);
         let role_baseline =
-            baseline.entry(role).or_insert_with(|| baseline_blockers(&assessment, is_stopped));
+            baseline.entry(role).or_insert_with(|| baseline_blockers(assessment, is_stopped));
+        is_stopped || can_proceed(assessment, args.accept.is_some(), role_baseline)
+    };
 
-        if is_stopped || can_proceed(&assessment, args.accept.is_some(), role_baseline) {
-            return Ok(snapshot);
-        }
-        let lines: Vec<String> = assessment.failed_checks().map(ToString::to_string).collect();
-        if !may_clear_by_waiting(&assessment)
-            || has_replication_stalled(&mut stall, &snapshot.report)
-            || operation.interrupt.is_requested()
-        {
+    wait_until_stoppable(operation, node, role, REPLICATION_STALL_TIMEOUT, may_stop).map_err(
+        |failed_checks| {
             let message = format!(
-                "{node} cannot be stopped safely now; it and the rest were not restarted\n\
-                 {}",
-                lines.join("\n")
+                "{node} cannot be stopped safely now; it and the rest were not restarted\n{}",
+                failed_checks.join("\n")
             );
-            return Err(Error::new(ErrorKind::Incomplete, message));
-        }
-
-        operation.monitor.show_waiting(&format!("{node} can be stopped safely"), &lines.join("; "));
-        thread::sleep(Duration::from_secs(2));
-    }
-}
-
-/// Updates `stall`, and returns whether the number of chunks that lack copies has not decreased for
-/// [`REPLICATION_STALL_TIMEOUT`].
-///
-/// The total time is not limited, because replicating what was written while a chunkserver was down
-/// may take hours.
-fn has_replication_stalled(stall: &mut StallTimer, report: &ClusterReport) -> bool {
-    stall.update_and_elapsed(
-        report.master_report().map(|master_report| master_report.chunks.all.below_goal()),
-    ) > REPLICATION_STALL_TIMEOUT
+            Error::new(ErrorKind::Incomplete, message)
+        },
+    )
 }
 
 /// Restarts mfsmaster on the active master `node` with `mfs-ha restart-master`, without a failover.
@@ -522,11 +463,10 @@ fn failed_restart_result(reason: String) -> HostResult {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use super::*;
     use crate::health::ok_to_stop::StopImpact;
     use crate::health::testing::healthy_report;
+    use crate::workflow::rolling_restart::may_clear_by_waiting;
 
     #[test]
     fn service_counts_as_stopped_only_if_known_not_to_run() {
@@ -642,20 +582,6 @@ mod tests {
             format_resume_hint(&cluster, &selection, &services, 0)
                 .contains("`mfsctl restart node1 node2`")
         );
-    }
-
-    #[test]
-    fn restart_waits_while_replication_progresses() {
-        let mut report = healthy_report();
-        let mut stall = StallTimer {
-            last_progress: Instant::now().checked_sub(REPLICATION_STALL_TIMEOUT * 2).unwrap(),
-            fewest_missing: 900,
-        };
-        let mut stuck = |undergoal: u64| {
-            report.master_report_mut().chunks.all.undergoal = undergoal;
-            has_replication_stalled(&mut stall, &report)
-        };
-        assert_eq!([900, 400, 900].map(&mut stuck), [true, false, false]);
     }
 
     #[test]

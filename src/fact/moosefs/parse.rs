@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::{
-    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts,
-    SyncWritesState, TenantDir, parse_error, stray,
+    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, TenantDir,
+    parse_error, stray,
 };
 use crate::fact::{FactError, split_sections};
 use crate::inventory::layout::moosefs as moosefs_layout;
@@ -106,10 +106,11 @@ fn add_disk_contents(lines: &[&str], facts: &mut MooseFsFacts) -> Result<(), Fac
     for line in lines {
         match line.splitn(3, '|').collect::<Vec<_>>()[..] {
             ["used", path] => facts.disks.entry(path.to_owned()).or_default().used = true,
-            ["sync", path, state] => {
-                let state =
-                    if state == "on" { SyncWritesState::On } else { SyncWritesState::Partial };
-                facts.disks.entry(path.to_owned()).or_default().sync_writes = state;
+            ["sync", path] => {
+                facts.disks.entry(path.to_owned()).or_default().has_sync_attribute = true
+            }
+            ["intents", path] => {
+                facts.disks.entry(path.to_owned()).or_default().has_write_intents = true
             }
             ["resolved", path, real] => facts.resolved.extend([(path.to_owned(), real.to_owned())]),
             ["foreign", path, name] => {

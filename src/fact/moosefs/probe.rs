@@ -183,8 +183,8 @@ fn unreadable_paths_script(cluster: &Cluster, node: &Node) -> String {
     }
 }
 
-/// Returns the shell that reports, for each chunk directory, its space, its real path, whether it
-/// is synchronous, and whether it is used or holds foreign entries.
+/// Returns the shell that reports, for each chunk directory, its space, its real path, the files
+/// of `sync_writes`, and whether it is used or holds foreign entries.
 fn chunk_dirs_script(disks: &[&str]) -> String {
     format!("set -- {}\n{CHUNK_DIRS_SCRIPT}", shell::shell_join(disks))
 }

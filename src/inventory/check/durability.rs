@@ -5,7 +5,7 @@ use crate::inventory::diagnostic::DiagnosticCollector;
 use crate::inventory::document::InventoryDocument;
 use crate::inventory::model::{Durability, GroupCommitMode};
 
-/// Reports each setting with which memory commit cannot work, or whose promise it would break.
+/// Reports each setting with which memory commit cannot work.
 pub fn check_durability(
     doc: &InventoryDocument,
     witnesses: &[String],
@@ -30,14 +30,6 @@ pub fn check_durability(
                  standby's disk"
             ),
             "remove drbd.protocol",
-        );
-    }
-
-    if doc.sync_writes {
-        refuse(
-            "contradicts chunkservers.sync_writes: a power cut of all nodes could lose \
-             acknowledged writes",
-            "remove chunkservers.sync_writes",
         );
     }
 

@@ -12,6 +12,8 @@ pub use super::storage::FSTAB;
 
 /// The options that mfsmount reads for every mount without `mfscfgfile=`.
 pub const MOUNT_CFG: &str = "/etc/mfs/mfsmount.cfg";
+/// Where every package installs mfschunkserver.
+pub const CHUNKSERVER_PROGRAM: &str = "/usr/sbin/mfschunkserver";
 /// DATA_PATH of metaloggers and chunkservers when nothing else is set.
 pub const DATA_DIR: &str = "/var/lib/mfs";
 /// The directory on the metadata volume that the HA agent creates when it first starts there.

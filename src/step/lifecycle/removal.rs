@@ -528,6 +528,26 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_a_chunkserver_that_stays_keeps_the_node_program() {
+        let removes_program = |node: &str, keeps_moosefs: bool, sync_writes: bool| {
+            let mut world = cluster_with_all_features(VersionLine::V4, "debian", true);
+            world.cluster.sync_writes = sync_writes;
+            world.options.keeps_moosefs = keeps_moosefs;
+            provision_everything(&mut world, node);
+
+            let outcome = world.plan(node, files::plan_remove_files);
+            let arguments = action_argv(&planned_actions(&outcome)[0]);
+            let deleted_trees = arguments.split(|argument| argument == "--").nth(2).unwrap();
+            deleted_trees.iter().any(|tree| ha_layout::HA_PROGRAM.starts_with(tree.as_str()))
+        };
+
+        assert!(!removes_program("node3", true, true));
+        assert!(removes_program("node3", true, false));
+        assert!(removes_program("node3", false, true));
+        assert!(removes_program("node1", true, true));
+    }
+
     /// The file of any new step is removed too, provided that its content or its name identifies it
     /// as mfsctl's.
     #[test]
@@ -880,10 +900,10 @@ mod tests {
     #[test]
     fn preexisting_file_system_loses_only_its_chunks() {
         let dir = tempfile::tempdir().unwrap();
-        for name in ["00", "FF", "photos"] {
+        for name in ["00", "FF", ".write-intents", "photos"] {
             std::fs::create_dir(dir.path().join(name)).unwrap();
         }
-        for name in [".metaid", ".lock"] {
+        for name in [".metaid", ".lock", ".sync-writes"] {
             std::fs::write(dir.path().join(name), "12345678").unwrap();
         }
 

@@ -7,7 +7,6 @@ use serde_json::json;
 use crate::fact::HostFacts;
 use crate::fact::ha_agent::master_client_port;
 use crate::inventory::export::{find_copy_export, find_snapshot_exports};
-use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::layout::moosefs::port_for_metaloggers;
 use crate::inventory::layout::scheduler as layout;
 use crate::inventory::model::{Node, NodeRole};
@@ -44,7 +43,7 @@ fn plan_jobs(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         ));
     }
 
-    let mut actions = Vec::from_iter(ensure_program(view)?);
+    let mut actions = Vec::from_iter(node_program::ensure_program_for_other_roles(view)?);
     actions.extend(file::ensure_files(view, render_files(view)?)?);
     let needs_restart = view.pending_markers.contains(layout::RESTART_MARKER)
         || actions.iter().filter_map(HostAction::file).any(|file| !file.markers.is_empty());
@@ -64,33 +63,6 @@ fn plan_jobs(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         );
     }
     Ok(StepOutcome::from_actions(actions, "the jobs are scheduled"))
-}
-
-/// Installs the node program unless an earlier stage has done so. On a master only the HA agent's
-/// step may replace it, because that step also restarts the agent.
-fn ensure_program(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
-    let version_test = |operator| {
-        [
-            "sh",
-            "-c",
-            r#"test "$("$1" version 2>/dev/null)" "$2" "$3""#,
-            "mfsctl",
-            HA_PROGRAM,
-            operator,
-            node_program::VERSION,
-        ]
-    };
-
-    Ok(node_program::ensure_node_program(view)?.map(|install| {
-        if view.node.has_role(NodeRole::Master) {
-            HostAction::run("check the version of the node program", ["true"]).require(
-                "this mfsctl's node program is installed (`mfsctl provision` installs it)",
-                version_test("="),
-            )
-        } else {
-            install.only_if("it is not installed yet", version_test("!="))
-        }
-    }))
 }
 
 fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
@@ -269,6 +241,7 @@ fn removal_actions(view: &StepView) -> Vec<HostAction> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inventory::layout::high_availability::HA_PROGRAM;
     use crate::inventory::model::ExportRule;
     use crate::step::moosefs::departure::{DepartureRequest, apply_request_to_facts};
     use crate::step::testing::{StepFixture, action_titles, reference_cluster_with_jobs};

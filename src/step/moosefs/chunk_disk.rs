@@ -22,9 +22,7 @@ use crate::step::config::fstab::{self, is_mounted_at_boot, is_same_mount_point};
 pub use crate::step::moosefs::chunk_mounts::parse_hdd_line_path;
 use crate::step::moosefs::daemon::{START_STOP_TIMEOUT, script_command};
 use crate::step::moosefs::daemon_config::read_setting;
-use crate::step::moosefs::{
-    auth_code, chunk_mounts, chunkserver, departure, identity, instances, sync_writes,
-};
+use crate::step::moosefs::{auth_code, chunk_mounts, chunkserver, departure, identity, instances};
 use crate::step::storage::filesystem;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
@@ -125,7 +123,6 @@ fn disk_setup_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     for server in view.node.chunkservers() {
         actions.extend(server.disks().filter_map(|disk| set_owner_action(view, server, disk)));
     }
-    actions.extend(sync_writes::plan_sync_writes(view)?);
     actions.extend(
         view.node.chunkservers().filter_map(|server| reload_for_mounted_disks(view, server)),
     );

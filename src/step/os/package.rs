@@ -399,8 +399,6 @@ pub fn required_packages(view: &StepView) -> Vec<String> {
     }
     if node.has_role(NodeRole::Chunkserver) {
         names.insert("moosefs-chunkserver");
-        // It has chattr.
-        names.extend(view.cluster.sync_writes.then_some("e2fsprogs"));
         for disk in node.disks.iter().filter(|d| d.device.is_some()) {
             names.insert(if disk.fs == "ext4" { "e2fsprogs" } else { "xfsprogs" });
             if disk.lvm.is_some() {

@@ -3,7 +3,8 @@
 section space; stat -f -c '%S|%b|%a|%n' -- "$@" 2>/dev/null
 section contents; for d in "$@"; do
   (cd -P "$d" 2>/dev/null && [ "$PWD" != "$d" ] && echo "resolved|$d|$PWD")
-  m=$d/.sync-writes; [ ! -e "$m" ] || echo "sync|$d|$([ -s "$m" ] && lsattr "$m" | grep -q '^[^ ]*S' && echo on)"
+  [ ! -e "$d/.sync-writes" ] || echo "sync|$d"
+  [ ! -e "$d/.write-intents" ] || echo "intents|$d"
   if [ -e "$d/.metaid" ] || [ -e "$d/.lock" ]; then echo "used|$d"; continue; fi
   n=0
   for e in "$d"/*; do

@@ -1,4 +1,4 @@
-//! Installs the node program on masters and witnesses. The entry point is [`ensure_node_program`].
+//! Installs the node program on the nodes that need it. The entry point is [`ensure_node_program`].
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use moosefs::metadata::sha256_hex;
 
 pub use crate::fact::node_program::{VERSION, embedded_binary};
 use crate::inventory::layout::high_availability::HA_PROGRAM;
+use crate::inventory::model::NodeRole;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepRefusal, StepView};
 
@@ -58,4 +59,32 @@ pub fn ensure_node_program(view: &StepView) -> Result<Option<HostAction>, StepRe
             .with_compressed_stdin(program)
             .with_timeout(Duration::from_secs(300)),
     ))
+}
+
+/// Works like [`ensure_node_program`] for a chunkserver or for scheduled jobs, whose node may get the
+/// program in an earlier stage. On a master only the HA agent's step may replace it, because that
+/// step also restarts the agent.
+pub fn ensure_program_for_other_roles(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
+    let version_test = |operator| {
+        [
+            "sh",
+            "-c",
+            r#"test "$("$1" version 2>/dev/null)" "$2" "$3""#,
+            "mfsctl",
+            HA_PROGRAM,
+            operator,
+            VERSION,
+        ]
+    };
+
+    Ok(ensure_node_program(view)?.map(|install| {
+        if view.node.has_role(NodeRole::Master) {
+            HostAction::run("check the version of the node program", ["true"]).require(
+                "this mfsctl's node program is installed (`mfsctl provision` installs it)",
+                version_test("="),
+            )
+        } else {
+            install.only_if("it is not installed yet", version_test("!="))
+        }
+    }))
 }

@@ -33,7 +33,7 @@ const CHECK_LABEL_AND_UNMOUNTED: &str = r#"[ "$(blkid -p -o value -s LABEL "$1")
 pub const DELETE_CHUNKS: &str = r#"LC_ALL=C; export LC_ALL
 cd "$1" || exit
 [ -e .metaid ] || [ -e .lock ] || { echo "$1 has neither .metaid nor .lock: it is not a data directory of a chunkserver" >&2; exit 1; }
-rm -rf --one-file-system -- [0-9A-F][0-9A-F] .chunkdb* && rm -f .lock .metaid"#;
+rm -rf --one-file-system -- [0-9A-F][0-9A-F] .chunkdb* .write-intents .sync-writes && rm -f .lock .metaid"#;
 /// Deletes the files that a metalogger and a chunkserver keep in their working directory `$1`.
 const DELETE_DAEMON_STATE: &str =
     r#"rm -f -- "$1"/*_ml* "$1"/*_ml_back* "$1"/chunkserverid.mfs "$1"/csstats.mfs"#;

@@ -17,12 +17,13 @@ use crate::inventory::layout::{
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
 use crate::plural::format_count;
+use crate::step::moosefs::chunk_commit::unit_loads_library;
 use crate::step::moosefs::chunk_mounts;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepView};
 
 /// What mfsctl stores on nodes in addition to the managed files that steps write.
-const STATE_PATHS: [&str; 16] = [
+const STATE_PATHS: [&str; 15] = [
     INVENTORY_COPY,
     storage::FORMATTING_DIR,
     maintenance::DIR,
@@ -31,7 +32,6 @@ const STATE_PATHS: [&str; 16] = [
     operations::AFTER_REBOOT_LOG,
     moosefs_layout::ADMIN_DIR,
     ha_layout::HA_RUN_DIR,
-    ha_layout::PROGRAM_DIR,
     alerts::RUN_DIR,
     alerts::VAR_DIR,
     scheduler::RUN_DIR,
@@ -106,6 +106,11 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
     arguments.extend(
         named.iter().map(|p| p.as_str()).chain(state).chain([backing.as_str()]).chain(data),
     );
+    arguments.push(if keeps_node_program(view) {
+        ha_layout::GROUP_COMMIT_LIBRARY
+    } else {
+        ha_layout::PROGRAM_DIR
+    });
     arguments.push("--");
 
     let parents: Vec<&str> = signed
@@ -137,6 +142,12 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
             .with_timeout(Duration::from_secs(300)),
     );
     StepOutcome::Actions(actions)
+}
+
+/// Returns whether a chunkserver that stays needs the node program for its next start.
+fn keeps_node_program(view: &StepView) -> bool {
+    view.options.keeps_moosefs
+        && view.node.chunkservers().any(|server| unit_loads_library(view.facts, server))
 }
 
 /// Returns the node's managed files that MooseFS itself does not need: those of failover, alerts,

@@ -16,7 +16,7 @@ use crate::step::config::fstab::is_same_mount_point;
 use crate::step::config::template;
 use crate::step::moosefs::daemon::{self, mount_unit_name};
 use crate::step::moosefs::daemon_config::{self, MooseFsDaemon};
-use crate::step::moosefs::{auth_code, chunk_mounts, departure};
+use crate::step::moosefs::{auth_code, chunk_commit, chunk_mounts, departure};
 use crate::step::storage::filesystem::chunk_fstab_entries;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
@@ -227,6 +227,7 @@ fn render_unit_file(view: &StepView, server: Chunkserver) -> Result<ManagedFile,
         "config": files.config(),
         "mounts": mounts,
         "protect": protect,
+        "library": chunk_commit::unit_settings(view, server),
         "short": has_short_stop_timeout,
         "unsynced": needs_reload_for_fsync,
     });

@@ -1,0 +1,124 @@
+//! Decides when the next service of a rolling restart may stop. The entry point is
+//! [`wait_until_stoppable`].
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use super::observe::{ClusterSnapshot, take_snapshot};
+use super::operation::Operation;
+use super::shared_chunks::count_shared_chunks;
+use super::switchover::verify::StallTimer;
+use crate::health::ClusterReport;
+use crate::health::ok_to_stop::{self, StopAssessment, StopRequest};
+use crate::health::preflight::CheckName;
+use crate::inventory::model::NodeRole;
+
+/// Maximum time without a decrease in the chunks that lack copies, after a chunkserver came back.
+pub const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Evaluates the checks of `ok-to-stop` for the service of one role on one node.
+pub fn assess_service_stop(
+    operation: &mut Operation,
+    report: &mut ClusterReport,
+    node: &str,
+    role: NodeRole,
+) -> StopAssessment {
+    let nodes = BTreeSet::from([node.to_owned()]);
+    if role == NodeRole::Chunkserver {
+        count_shared_chunks(&mut operation.fleet, report, &nodes);
+    }
+    ok_to_stop::assess_stop(operation.cluster, report, &StopRequest::services(&nodes, [role]))
+        .without_check(CheckName::Clients)
+}
+
+/// Observes the cluster until `may_stop` accepts the stop of a service, because the previously
+/// restarted one may still be recovering. Returns that snapshot.
+///
+/// # Errors
+/// Returns the failed checks if waiting cannot help, replication makes no progress for
+/// `stall_timeout`, or the operator interrupts.
+pub fn wait_until_stoppable(
+    operation: &mut Operation,
+    node: &str,
+    role: NodeRole,
+    stall_timeout: Duration,
+    mut may_stop: impl FnMut(&StopAssessment, &ClusterReport) -> bool,
+) -> Result<ClusterSnapshot, Vec<String>> {
+    let mut stall = StallTimer::default();
+    loop {
+        let mut snapshot = take_snapshot(operation);
+        let assessment = assess_service_stop(operation, &mut snapshot.report, node, role);
+        if may_stop(&assessment, &snapshot.report) {
+            return Ok(snapshot);
+        }
+
+        let lines: Vec<String> = assessment.failed_checks().map(ToString::to_string).collect();
+        if !may_clear_by_waiting(&assessment)
+            || time_without_replication(&mut stall, &snapshot.report) >= stall_timeout
+            || operation.interrupt.is_requested()
+        {
+            return Err(lines);
+        }
+
+        operation.monitor.show_waiting(&format!("{node} can be stopped safely"), &lines.join("; "));
+        thread::sleep(Duration::from_secs(2));
+    }
+}
+
+/// Returns the failed checks, with their measurements, that can clear once a previously restarted
+/// service is back.
+///
+/// The number of chunks under goal is removed from the measurements: if a goal exceeds the number
+/// of chunkservers, every write changes that number, and each such chunk still has two copies.
+pub fn transient_blockers(assessment: &StopAssessment) -> BTreeSet<(CheckName, String)> {
+    let transient_checks =
+        [CheckName::Chunks, CheckName::OtherChunkservers, CheckName::MetaloggersLeft];
+    assessment
+        .failed_checks()
+        .filter(|r| transient_checks.contains(&r.name))
+        .map(|r| (r.name, r.stable_measurement.as_ref().unwrap_or(&r.measured).clone()))
+        .collect()
+}
+
+/// Returns whether any blocker may clear by itself. That includes disks marked for removal, whose
+/// copies are needed again until a chunkserver that missed changes has caught up, and replicas on
+/// one machine, which the master moves apart.
+pub fn may_clear_by_waiting(assessment: &StopAssessment) -> bool {
+    !transient_blockers(assessment).is_empty()
+        || assessment.impact.has_replicas_on_one_machine
+        || assessment.failed_checks().any(|r| r.name == CheckName::Removal)
+}
+
+/// Updates `stall`, and returns for how long the number of chunks that lack copies has not
+/// decreased.
+///
+/// The total time is not limited, because replicating what was written while a chunkserver was down
+/// may take hours.
+fn time_without_replication(stall: &mut StallTimer, report: &ClusterReport) -> Duration {
+    stall.update_and_elapsed(
+        report.master_report().map(|master_report| master_report.chunks.all.below_goal()),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+    use crate::health::testing::healthy_report;
+
+    #[test]
+    fn restart_waits_while_replication_progresses() {
+        let mut report = healthy_report();
+        let mut stall = StallTimer {
+            last_progress: Instant::now().checked_sub(REPLICATION_STALL_TIMEOUT * 2).unwrap(),
+            fewest_missing: 900,
+        };
+        let mut stuck = |undergoal: u64| {
+            report.master_report_mut().chunks.all.undergoal = undergoal;
+            time_without_replication(&mut stall, &report) > REPLICATION_STALL_TIMEOUT
+        };
+        assert_eq!([900, 400, 900].map(&mut stuck), [true, false, false]);
+    }
+}
