@@ -4,6 +4,7 @@
 use moosefs::protocol::{ChunkserverDisk, ChunkserverInfo};
 
 use super::{ClusterReport, NodeView};
+use crate::fact::chunk_commit::ChunkCommitState;
 use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::NodeRole;
@@ -72,6 +73,20 @@ impl ClusterReport {
     /// Returns the chunkservers of all nodes that were not removed.
     pub fn chunkservers(&self) -> impl Iterator<Item = ChunkserverView<'_>> {
         self.with_role(NodeRole::Chunkserver).flat_map(|node| self.chunkservers_of(node))
+    }
+
+    /// Returns whether the inventory asks for durable writes.
+    pub fn wants_sync_writes(&self) -> bool {
+        self.inventory.sync_writes
+    }
+
+    /// Returns each chunkserver that is known to run, with its state of durable writes.
+    pub fn chunk_commit_states(
+        &self,
+    ) -> impl Iterator<Item = (ChunkserverView<'_>, &ChunkCommitState)> {
+        self.chunkservers()
+            .filter(|server| server.is_running() == Some(true))
+            .map(|server| (server, server.node.facts.chunk_commit_state(server.definition)))
     }
 
     /// Returns all entries of the master's list that have an address of `node`.

@@ -102,6 +102,11 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
          disks.",
     ),
     (
+        "sync-writes",
+        "Checks that each running chunkserver has durable writes, unless \
+         `chunkservers.sync_writes` is `no`, and that none of its flushes has failed.",
+    ),
+    (
         "disks",
         "Checks that no chunkserver disk is damaged, reporting I/O errors, very slow, unused, or \
          being scanned or emptied.",

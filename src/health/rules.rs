@@ -1,6 +1,7 @@
 //! The health rules, grouped by what they examine. [`super::evaluate_health`] applies them.
 
 pub mod boot;
+pub mod chunk_commit;
 pub mod chunks;
 pub mod chunkservers;
 pub mod classes;

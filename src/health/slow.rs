@@ -26,6 +26,11 @@ const SLOW_DISK_FACTOR_AND_MS: (f64, f64) = (4.0, 20.0);
 /// The mean flush time of the metadata volume that is reported. A hard disk needs at least this
 /// long, and a server's SSD a tenth.
 const SLOW_FLUSH_MS: f64 = 8.0;
+/// The mean flush time of a chunkserver that is reported. A hard disk that does nothing else is
+/// faster.
+const SLOW_CHUNK_FLUSH_MS: f64 = 30.0;
+/// With fewer flushes of a chunkserver between the samples, single outliers decide their average.
+const MIN_CHUNK_FLUSHES: u64 = 10;
 /// The share of its time that mfsmaster must wait for faster flushes for them to be the limit.
 const FLUSH_WAIT_PERCENT: f64 = 50.0;
 /// The number of files in one minute's snapshots that is reported. mfsmaster copies about 500,000
@@ -63,8 +68,9 @@ pub fn diagnose_slowness(cluster: &Cluster, usage: &ClusterUsage) -> Vec<Finding
     check_disk_latency(usage, &mut findings);
     check_background_work(usage, &mut findings);
     check_client_load(usage, &mut findings);
-    // A resync or a busy master slows the flushes too, so this comes last.
+    // A resync or a busy master slows the flushes too, so these come last.
     check_metadata_volume(cluster, usage, &mut findings);
+    check_chunk_flushes(usage, &mut findings);
     findings.items
 }
 
@@ -182,6 +188,20 @@ fn check_metadata_volume(cluster: &Cluster, usage: &ClusterUsage, findings: &mut
         );
         let expected = format!("less than {FLUSH_WAIT_PERCENT:.0} %");
         findings.add_with_fix(&slow::SLOW_FLUSHES, node, message, expected, advice);
+    }
+}
+
+/// Reports the chunkservers whose flushes delay durable writes.
+fn check_chunk_flushes(usage: &ClusterUsage, findings: &mut Findings) {
+    for server in &usage.chunk_flushes {
+        if server.flushes >= MIN_CHUNK_FLUSHES && server.flush_milliseconds >= SLOW_CHUNK_FLUSH_MS {
+            let message = format!(
+                "a flush of {} takes {:.0} ms, and covers {:.1} writes",
+                server.chunkserver, server.flush_milliseconds, server.writes_per_flush
+            );
+            let expected = format!("less than {SLOW_CHUNK_FLUSH_MS:.0} ms");
+            findings.add(&slow::SLOW_CHUNK_FLUSHES, &server.node, message, expected);
+        }
     }
 }
 
@@ -472,11 +492,40 @@ mod tests {
     }
 
     #[test]
+    fn only_a_chunkservers_flushes_between_the_samples_count() {
+        use agent_status::FlushCounters;
+
+        use crate::fact::chunk_commit::{ChunkCommitActivity, ChunkCommitState};
+        use crate::health::usage::{UsageSample, compute_usage};
+
+        let sample = |pid, flushes, milliseconds: u64| {
+            let counters =
+                FlushCounters { changes: flushes, flushes, microseconds: 1000 * milliseconds };
+            let activity = ChunkCommitActivity { pid, counters, ..ChunkCommitActivity::default() };
+            let states = [("moosefs-chunkserver".to_owned(), ChunkCommitState::Active(activity))];
+            UsageSample {
+                chunk_commit: [("node3".to_owned(), states.into())].into(),
+                ..UsageSample::default()
+            }
+        };
+        let cluster = reference_cluster();
+        let is_reported = |now: UsageSample| {
+            let usage = compute_usage(&cluster, &sample(7, 1000, 1000), &now);
+            diagnose_slowness(&cluster, &usage).iter().any(|f| f.id == Some("slow-chunk-flushes"))
+        };
+
+        assert!(is_reported(sample(7, 1100, 5000)));
+        assert!(!is_reported(sample(7, 1100, 2000)), "they are fast");
+        assert!(!is_reported(sample(7, 1002, 5000)), "they are too few");
+        assert!(!is_reported(sample(8, 1100, 5000)), "the chunkserver has restarted");
+    }
+
+    #[test]
     fn memory_commit_is_not_recommended_if_it_would_be_refused() {
         let conflicts: [fn(&mut Cluster); 3] = [
             |cluster| cluster.drbd.protocol = 'A',
             |cluster| cluster.drbd.protocol = 'B',
-            |cluster| cluster.sync_writes = true,
+            |cluster| cluster.ha.group_commit = crate::inventory::model::GroupCommitMode::No,
         ];
         for add_conflict in conflicts {
             let mut cluster = reference_cluster();

@@ -12,6 +12,7 @@ use moosefs::protocol::*;
 
 use super::local::NodeLocalState;
 use super::{ClusterReport, HaAgentView, MasterQueryResult, MetaloggerCopyView, NodeView};
+use crate::fact::chunk_commit::ChunkCommitState;
 use crate::fact::file::{FileAttributes, FileFact};
 use crate::fact::firewall::{FirewallBackend, FirewallFacts};
 use crate::fact::ha_report::{self, HaReport, MasterTrialResult, MetadataVolumeSpace, SpaceState};
@@ -257,6 +258,9 @@ pub fn healthy_report() -> ClusterReport {
     let mut report = ClusterReport::new(&cluster, nodes, master);
     report.set_group_commit_state("node1", GroupCommitState::Active);
     report.set_group_commit_state("node2", GroupCommitState::Ready);
+    for node in cluster.nodes_with_role(NodeRole::Chunkserver) {
+        report.set_chunk_commit_state(&node.name, &testing::active_chunk_commit());
+    }
     report
 }
 
@@ -272,9 +276,7 @@ pub fn report_with_instance() -> ClusterReport {
     let entry = ChunkserverInfo { port: 9522, ..healthy_chunkserver(node.address, 4) };
 
     report.master_report_mut().chunkservers.push(entry);
-    for unit in ["moosefs-chunkserver.service", "moosefs-chunkserver@ssd.service"] {
-        report.set_unit("node3", unit, "active");
-    }
+    report.set_chunk_commit_state("node3", &testing::active_chunk_commit());
     report
 }
 
@@ -384,6 +386,14 @@ impl ClusterReport {
             recent: total,
         };
         self.facts_mut(name).ha_agent.group_commit = Some(status);
+    }
+
+    /// Records that the chunkservers of a node run in their units, in this `state`.
+    pub fn set_chunk_commit_state(&mut self, name: &str, state: &ChunkCommitState) {
+        let node = self.inventory.node(name).unwrap().clone();
+        for server in node.chunkservers() {
+            self.facts_mut(name).set_chunk_commit_state(server, state.clone());
+        }
     }
 
     /// Gives a master a state of memory commit, whose reason is `the reason`. An active one has

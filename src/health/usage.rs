@@ -7,9 +7,11 @@ use std::net::Ipv4Addr;
 use moosefs::protocol::{ChunkserverDisk, ClientSession, LatencyStats, MasterActivity};
 use serde::{Deserialize, Serialize};
 
+use crate::fact::chunk_commit::ChunkCommitStates;
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdResource, DrbdResourceRole};
 use crate::fact::load::{LoadSample, MountLoad};
 use crate::fact::oplog::OperationRate;
+use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
 use crate::inventory::model::{Cluster, relative_path};
 
@@ -19,6 +21,8 @@ pub struct UsageSample {
     pub loads: BTreeMap<String, LoadSample>,
     pub drbd: BTreeMap<String, DrbdResource>,
     pub disks: BTreeMap<String, Vec<ChunkserverDisk>>,
+    /// The states of durable writes, by node.
+    pub chunk_commit: BTreeMap<String, ChunkCommitStates>,
     /// The time of the master's report, in seconds on a monotonic clock, and the report.
     pub master: Option<(f64, MasterActivity)>,
     /// The nodes that could not be probed, with the reasons.
@@ -33,6 +37,9 @@ pub struct ClusterUsage {
     /// The mounts, those that cause the most work for the master first.
     pub clients: Vec<ClientUsage>,
     pub disks: Vec<DiskUsage>,
+    /// The chunkservers with durable writes that have flushed between the samples.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub chunk_flushes: Vec<ChunkFlushUsage>,
     pub nodes: Vec<NodeUsage>,
     /// What DRBD copies between the masters; `None` without a resync.
     pub resync: Option<ResyncUsage>,
@@ -130,6 +137,17 @@ pub struct DiskUsage {
     /// it is slower at all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slower: Option<DiskSlowdown>,
+}
+
+/// The flushes of a chunkserver with durable writes between two samples.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ChunkFlushUsage {
+    pub node: String,
+    /// The node's name, followed by `@` and the name of an instance.
+    pub chunkserver: String,
+    pub flushes: u64,
+    pub flush_milliseconds: f64,
+    pub writes_per_flush: f64,
 }
 
 /// How much slower a disk is than the median of the other disks for one kind of operation.
@@ -231,6 +249,10 @@ pub fn compute_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample)
         master,
         clients,
         disks: compute_disk_usage(&now.disks),
+        chunk_flushes: cluster
+            .chunkservers()
+            .filter_map(|server| compute_chunk_flushes(server, before, now))
+            .collect(),
         resync: compute_resync_usage(now, &nodes),
         nodes,
         unknown: now.unknown.clone(),
@@ -247,6 +269,28 @@ fn flush_wait_percent(before: &LoadSample, now: &LoadSample) -> Option<f64> {
 
     // The times of the updates are whole seconds, so the quotient can exceed one.
     (seconds > 0).then(|| (100.0 * flush_seconds / seconds as f64).min(100.0))
+}
+
+/// Computes a chunkserver's flushes between two samples. Returns `None` if it made none, or has
+/// restarted meanwhile.
+fn compute_chunk_flushes(
+    server: Chunkserver,
+    before: &UsageSample,
+    now: &UsageSample,
+) -> Option<ChunkFlushUsage> {
+    let unit_name = server.files().unit_name();
+    let [before, now] = [before, now]
+        .map(|sample| sample.chunk_commit.get(&server.node.name)?.get(&unit_name)?.activity());
+    let (before, now) = before.zip(now).filter(|(before, now)| before.pid == now.pid)?;
+
+    let counters = now.counters.since(before.counters);
+    Some(ChunkFlushUsage {
+        node: server.node.name.clone(),
+        chunkserver: server.name(),
+        flushes: counters.flushes,
+        flush_milliseconds: counters.latency_ms()?,
+        writes_per_flush: counters.changes_per_flush()?,
+    })
 }
 
 /// Adds up rates. `Iterator::sum` returns -0 for no values, which would be printed with its sign.

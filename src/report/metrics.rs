@@ -14,6 +14,7 @@ use std::fmt::Write;
 use agent_status::{GroupCommitState, GroupCommitStatus, MemoryCommitState, MemoryCommitStatus};
 use moosefs::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
 
+use crate::fact::chunk_commit::ChunkCommitState;
 use crate::fact::drbd_status::{
     DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole,
 };
@@ -54,6 +55,7 @@ fn render_metrics_with(
         write_metalogger_and_client_metrics(&mut writer, report, master);
     }
 
+    write_sync_writes_metrics(&mut writer, report);
     write_disk_metrics(&mut writer, report);
     write_mount_metrics(&mut writer, report);
     write_job_metrics(&mut writer, report);
@@ -82,11 +84,22 @@ impl MetricsWriter {
         help: &str,
         samples: impl IntoIterator<Item = (SampleLabels<'a>, Option<f64>)>,
     ) {
+        self.write_metric(name, "gauge", help, samples);
+    }
+
+    /// Works like [`Self::write_gauge`] for a metric of any Prometheus type.
+    fn write_metric<'a>(
+        &mut self,
+        name: &str,
+        metric_type: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (SampleLabels<'a>, Option<f64>)>,
+    ) {
         let mut header_written = false;
         for (labels, value) in samples {
             let Some(value) = value.or(self.placeholder) else { continue };
             if !header_written {
-                let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} gauge");
+                let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {metric_type}");
                 header_written = true;
             }
             let _ = write!(self.text, "{name}{{cluster=\"{}\"", escape_label_value(&self.cluster));
@@ -263,6 +276,57 @@ fn write_group_commit_metrics(writer: &mut MetricsWriter, report: &ClusterReport
                 .group_commit_statuses()
                 .map(|(node, status)| (vec![("node", node)], value(status))),
         );
+    }
+}
+
+/// Writes whether each running chunkserver has durable writes, and what its flushes cost.
+fn write_sync_writes_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
+    let gauges: [MetricDefinition<ChunkCommitState, Option<f64>>; 2] = [
+        (
+            "mfs_chunkserver_sync_writes",
+            "Whether the chunkserver is known to have durable writes.",
+            |state| Some(bool_to_sample(state.activity().is_some())),
+        ),
+        (
+            "mfs_chunkserver_recovering_disks",
+            "The number of disks that the chunkserver is recovering after a crash.",
+            |state| Some(f64::from(state.activity()?.recovering_disks)),
+        ),
+    ];
+    let counters: [MetricDefinition<ChunkCommitState, Option<f64>>; 4] = [
+        (
+            "mfs_chunkserver_flushes_total",
+            "The flushes of durable writes since the chunkserver's start.",
+            |state| Some(state.activity()?.counters.flushes as f64),
+        ),
+        (
+            "mfs_chunkserver_flush_seconds_total",
+            "The duration of the chunkserver's flushes.",
+            |state| Some(state.activity()?.counters.microseconds as f64 / 1e6),
+        ),
+        (
+            "mfs_chunkserver_flushed_writes_total",
+            "The writes that the chunkserver has acknowledged after a flush.",
+            |state| Some(state.activity()?.counters.changes as f64),
+        ),
+        (
+            "mfs_chunkserver_flush_errors_total",
+            "The chunkserver's flushes that have failed.",
+            |state| Some(state.activity()?.flush_errors as f64),
+        ),
+    ];
+
+    let states = report.chunk_commit_states();
+    let servers = Vec::from_iter(
+        states.map(|(server, state)| (server.node, server.definition.name(), state)),
+    );
+    for (metric_type, metrics) in [("gauge", &gauges[..]), ("counter", &counters[..])] {
+        for (name, help, value) in metrics {
+            let samples = servers.iter().map(|(node, server, state)| {
+                (vec![("node", node.name.as_str()), ("chunkserver", server.as_str())], value(state))
+            });
+            writer.write_metric(name, metric_type, help, samples);
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::JSON_FORMAT_VERSION;
 use super::format::{format_duration, sanitize_line, wrap_paragraph};
 use super::table::{CellTone, TableCell, render_table_within};
+use crate::fact::chunk_commit::ChunkCommitState;
 use crate::health::catalogue::ha_agent::STOPPED_ON_PURPOSE;
 use crate::health::warm_standby::WarmStandbyView;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
@@ -30,6 +31,7 @@ pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {
         "warm_standby": WarmStandbyView::of_standby(report),
         "group_commit": group_commit_json(report),
         "memory_commit": memory_commit_json(report),
+        "sync_writes": sync_writes_json(report),
     })
 }
 
@@ -44,6 +46,24 @@ fn group_commit_json(report: &ClusterReport) -> Value {
         })
     };
     report.group_commit_statuses().map(|(node, status)| (node, describe(status))).collect()
+}
+
+/// Returns the state of durable writes and the figures since its start, by running chunkserver.
+fn sync_writes_json(report: &ClusterReport) -> Value {
+    let describe = |state: &ChunkCommitState| {
+        let activity = state.activity();
+        json!({
+            "state": state.as_str(),
+            "reason": if let ChunkCommitState::Unsupported(reason) = state { reason } else { "" },
+            "outdated": activity.map(|activity| activity.is_outdated),
+            "recovering_disks": activity.map(|activity| activity.recovering_disks),
+            "flush_ms": activity.and_then(|activity| activity.counters.latency_ms()),
+            "writes_per_flush": activity.and_then(|activity| activity.counters.changes_per_flush()),
+            "flush_errors": activity.map(|activity| activity.flush_errors),
+        })
+    };
+    let states = report.chunk_commit_states();
+    states.map(|(server, state)| (server.definition.name(), describe(state))).collect()
 }
 
 /// Returns the state of memory commit and its figures of the last minute, by master.
@@ -132,13 +152,13 @@ fn render_verdict(report: &ClusterReport, findings: &[Finding]) -> String {
 }
 
 /// Renders the tables of masters, chunkservers, disks, metaloggers and clients, for all nodes or
-/// for `only_node`. Empty tables are omitted.
+/// for `only_node`. Empty tables are omitted. `is_detailed` adds all disks, and the flushes.
 fn render_tables(
     report: &ClusterReport,
     only_node: Option<&str>,
     color: bool,
     width: Option<u16>,
-    all_disks: bool,
+    is_detailed: bool,
 ) -> String {
     let wide = width.is_none_or(|w| w >= WIDE_LAYOUT_MIN_WIDTH);
     // The row of an instance begins with `NODE@NAME`.
@@ -153,13 +173,15 @@ fn render_tables(
         tables.push(render_table_within("", &headers, &rows, color, width));
     }
 
+    let flush_rows = if is_detailed { storage::flush_rows(report) } else { Vec::new() };
     for (title, headers, mut rows) in [
         (
             "Chunkservers",
             storage::chunkserver_headers(wide),
             storage::chunkserver_rows(report, wide),
         ),
-        ("Disks", storage::DISK_HEADERS, storage::disk_rows(report, all_disks, wide)),
+        ("Disks", storage::DISK_HEADERS, storage::disk_rows(report, is_detailed, wide)),
+        ("Durable writes", storage::FLUSH_HEADERS, flush_rows),
         ("Metaloggers", members::METALOGGER_HEADERS, members::metalogger_rows(report, wide)),
         ("Clients", members::client_headers(wide), members::client_rows(report, wide)),
     ] {

@@ -10,7 +10,7 @@ use moosefs::protocol::InodeLocation;
 use crate::context::CommandContext;
 use crate::engine::fleet::{Fleet, strip_node_prefix};
 use crate::error::{Error, Result};
-use crate::fact::{drbd, load, oplog};
+use crate::fact::{chunk_commit, drbd, load, oplog};
 use crate::health::usage::{
     ClusterUsage, ProgramUsage, UsageSample, busiest_programs, common_directory, compute_usage,
 };
@@ -87,6 +87,7 @@ impl<'a> UsageSampler<'a> {
         let results = self.fleet.query_hosts(&cluster.all_names(), |node, transport| {
             let mut probes = vec![load::load_probe()];
             probes.extend(drbd::drbd_probe(cluster, node));
+            probes.extend(chunk_commit::chunk_commit_probe(node));
             let outputs = survey::run_probes(node, transport, &probes, PROBE_TIMEOUT)?;
             let text = |name: &str| {
                 outputs.get(name).map(|output| output.text.as_str()).unwrap_or_default()
@@ -100,13 +101,15 @@ impl<'a> UsageSampler<'a> {
             } else {
                 Vec::new()
             };
-            Ok((load, drbd, disks))
+            let states = chunk_commit::parse_chunk_commit_states(text(chunk_commit::NAME));
+            Ok((load, drbd, disks, states))
         });
 
         let mut sample = UsageSample::default();
         for (name, output) in results {
             match output {
-                Ok((load, drbd, disks)) => {
+                Ok((load, drbd, disks, states)) => {
+                    sample.chunk_commit.insert(name.clone(), states);
                     sample.drbd.extend(drbd.map(|drbd| (name.clone(), drbd)));
                     sample.disks.insert(name.clone(), disks);
                     sample.loads.insert(name, load);

@@ -123,6 +123,20 @@ super::entries! {
     DISK_BUSY: Notice "disk-busy", "a disk is being scanned or emptied",
         "Not all of its chunks are available yet, or they are being moved.",
         "Wait until the scan has ended, or the disk is empty.";
+    SYNC_WRITES_OFF: Warning "sync-writes-off", "a chunkserver runs without durable writes",
+        "If it loses power, its replicas can silently differ from the others, and readers can get \
+         old data.",
+        "Run `mfsctl provision`: it restarts the chunkservers one at a time, or says what prevents \
+         that.";
+    FLUSH_ERRORS: Warning "flush-errors", "a chunkserver could not flush a disk",
+        "The affected writes were not acknowledged. The disk may be failing.",
+        "Check the disks of NODE (kernel log, SMART). If they are healthy, `mfsctl restart NODE` \
+         clears the count.";
+    DISK_RECOVERING: Notice "disk-recovering", "a chunkserver is recovering disks after a crash",
+        "It repairs the chunks that were being written. Meanwhile those disks are shown as \
+         scanning, and their replicas are unavailable.",
+        "Wait. The recovery needs the master and the other chunkservers, so bring back any that \
+         are down.";
     DISK_SLOW: Warning "disk-slow", "a disk is far slower than all others",
         "Access to files on this disk is slow. The disk may fail soon.",
         "Check the disk (kernel log, SMART). If it is failing, `mfsctl disk remove NODE PATH` \

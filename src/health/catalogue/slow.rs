@@ -24,6 +24,10 @@ super::entries! {
         "With `ha.durability: memory`, a change waits only for a round trip between the masters. \
          No single failure loses a change then, but a power cut of both masters loses the last \
          ones.";
+    SLOW_CHUNK_FLUSHES: Notice "slow-chunk-flushes", "a chunkserver's disks flush slowly",
+        "With durable writes, each new file waits for two such flushes.",
+        "Stop other I/O on the disks of NODE, or write several files at a time. SSDs with \
+         power-loss protection flush fastest.";
     SLOW_RESYNC: Warning "slow-resync", "DRBD is resyncing the masters",
         "The resync loads the masters' disks and network, so mfsmaster takes longer to write each \
          change.",

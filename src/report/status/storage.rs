@@ -4,6 +4,7 @@
 use moosefs::protocol::{ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode};
 
 use super::{TableCell, dash_cell, format_time_ago, text_cell, unknown_cell};
+use crate::fact::chunk_commit::ChunkCommitState;
 use crate::health::ChunkserverView;
 use crate::health::{ClusterReport, NodeView, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT};
 use crate::report::format::{format_bytes, format_duration, format_number, format_percent};
@@ -11,6 +12,8 @@ use crate::report::table::CellTone;
 
 pub const DISK_HEADERS: &[&str] =
     &["node", "disk", "state", "used", "size", "chunks", "last error"];
+pub const FLUSH_HEADERS: &[&str] =
+    &["node", "state", "flush latency", "writes per flush", "flush errors"];
 
 /// Up to this many disks are always listed. Of more, only those with a problem are, unless all are
 /// requested.
@@ -103,6 +106,41 @@ fn disk_row(
         total,
         text_cell(format_number(u64::from(disk.chunks)), CellTone::Plain),
         error,
+    ]
+}
+
+/// Returns a table row with the flushes of each running chunkserver since its start. Without
+/// `sync_writes`, only those that still have durable writes are listed.
+pub fn flush_rows(report: &ClusterReport) -> Vec<Vec<TableCell>> {
+    report
+        .chunk_commit_states()
+        .filter(|(_, state)| report.wants_sync_writes() || state.activity().is_some())
+        .map(|(server, state)| flush_row(&server.definition.name(), state))
+        .collect()
+}
+
+fn flush_row(name: &str, state: &ChunkCommitState) -> Vec<TableCell> {
+    let name = text_cell(name, CellTone::Plain);
+    let Some(activity) = state.activity() else {
+        let state = text_cell(state.as_str(), CellTone::Warn);
+        return vec![name, state, dash_cell(), dash_cell(), dash_cell()];
+    };
+
+    let state = match activity.recovering_disks {
+        0 => text_cell(state.as_str(), CellTone::Good),
+        _ => text_cell("recovering", CellTone::Warn),
+    };
+    let figure = |value: Option<f64>, unit: &str| {
+        value
+            .map_or_else(dash_cell, |value| text_cell(format!("{value:.1}{unit}"), CellTone::Plain))
+    };
+    let error_tone = if activity.flush_errors > 0 { CellTone::Warn } else { CellTone::Plain };
+    vec![
+        name,
+        state,
+        figure(activity.counters.latency_ms(), " ms"),
+        figure(activity.counters.changes_per_flush(), ""),
+        text_cell(format_number(activity.flush_errors), error_tone),
     ]
 }
 
