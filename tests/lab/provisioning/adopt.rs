@@ -6,18 +6,23 @@
 
 use std::time::Duration;
 
+use node_files::moosefs::CHUNKSERVER_DROP_IN;
+
 use super::speed_notes::{assert_speed_is_forecast, assert_speed_is_measured};
 use crate::LabScenario;
 use crate::harness::{LabWorld, wait_for_exit};
 use crate::provisioning::adopt_variants::{KEPT_VARIANTS, SHELL_FUNCTIONS, VARIANTS};
 use crate::provisioning::unmanaged::{
-    PREFAULT_MEMORY, adopted_inventory_path, install_packages, on_nodes_in_parallel,
-    run_as_operator, run_runbook_part, spawn_as_operator, start_writer,
+    PREFAULT_MEMORY, adopted_inventory_path, assert_has_durable_writes, install_packages,
+    on_nodes_in_parallel, run_as_operator, run_runbook_part, spawn_as_operator, start_writer,
 };
 
 macro_rules! runbook {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("../naive/runbook/", $name)))),*] };
 }
+
+/// The longest that a write may stall while a chunkserver restarts.
+const MAX_RESTART_STALL_SECS: f64 = 10.0;
 
 /// The runbook's configuration files and scripts, by name.
 const RUNBOOK_FILES: &[(&str, &str)] = runbook![
@@ -224,8 +229,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         if has_metadata_in_mount_point(w) {
             assert_speed_is_measured(&run);
         }
-        let gap = longest_write_seconds(w);
-        println!("  the longest write took {gap:.1} s");
+        let (gap, restart_gap) = longest_writes_around_the_restarts(w);
+        println!("  the longest write took {gap:.1} s, and {restart_gap:.1} s during the restarts");
+        assert!(restart_gap <= MAX_RESTART_STALL_SECS);
+        for node in ["node3", "node4", "node5"] {
+            assert_has_durable_writes(w, node);
+        }
         w.sh("node6", &format!("echo {gap} >/root/adopted"));
 
         // The hand-built masters have no arping, but the other nodes must still learn that the
@@ -310,6 +319,28 @@ fn longest_write_seconds(w: &LabWorld) -> f64 {
         w.sh("node6", "cat /root/stalls 2>/dev/null; :").trim().replace('\n', ", ")
     );
     w.sh("node6", "cat /root/longest").trim().parse::<f64>().unwrap() / 100.0
+}
+
+/// Returns the longest write of an adoption before the chunkservers restart with durable writes, and
+/// the longest stall from then on. The last chunkserver gets its unit shortly before the restarts.
+fn longest_writes_around_the_restarts(w: &LabWorld) -> (f64, f64) {
+    let longest = longest_write_seconds(w);
+    let restarts_at: u64 =
+        w.sh("node5", &format!("stat -c %Y {CHUNKSERVER_DROP_IN}")).trim().parse().unwrap();
+
+    // The writer records no write that is faster than this.
+    let mut before = longest.min(2.0);
+    let mut after = 0.0_f64;
+    for stall in w.sh("node6", "cat /root/stalls 2>/dev/null; :").lines() {
+        let (ended_at, hundredths) = stall.split_once(" after ").unwrap();
+        let seconds = hundredths.parse::<f64>().unwrap() / 100.0;
+        if ended_at.parse::<u64>().unwrap() <= restarts_at {
+            before = before.max(seconds);
+        } else {
+            after = after.max(seconds);
+        }
+    }
+    (before, after)
 }
 
 /// Prints the files and permissions that undoing an adoption must restore.

@@ -11,7 +11,9 @@ use self::cluster::{
     assert_old_master_cannot_start, build_single_master_cluster, convert, mfsctl, serving_master,
     wait_until_healthy, write_inventory,
 };
-use super::unmanaged::{PREFAULT_MEMORY, adopted_inventory_path, on_nodes_in_parallel};
+use super::unmanaged::{
+    PREFAULT_MEMORY, adopted_inventory_path, assert_has_durable_writes, on_nodes_in_parallel,
+};
 use crate::LabScenario;
 use crate::chaos::many_files::add_files;
 
@@ -47,7 +49,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("dry_run_forecasts_the_stall_and_changes_nothing", |w| {
         let run = mfsctl(w, &["adopt", "--dry-run"]).assert_exit(0);
         println!("{}{}", run.stdout, run.stderr);
-        run.assert_output(&["THE ONLY DOWNTIME; clients wait about"]);
+        run.assert_output(&["THE ONLY DOWNTIME; clients wait about", "get durable writes"]);
 
         for master in MASTERS {
             w.sh(master, "[ ! -e /var/lib/mfsctl/conversion ] && ! command -v drbdadm");
@@ -67,6 +69,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         ledger::verify(w);
         assert_eq!(cluster::identify_chunks_and_processes(w), before);
         assert!(conversion <= restart + ALLOWED_EXTRA_STALL);
+        for node in cluster::CHUNKSERVERS {
+            assert_has_durable_writes(w, node);
+        }
     }),
     ("nothing_is_left_to_do", |w| {
         assert_is_pair(w);
@@ -98,5 +103,10 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         ledger::verify(w);
         assert_is_ordinary_master(w, master, DEFAULT_DATA_DIR);
+    }),
+    ("chunkserver_keeps_durable_writes_without_ha", |w| {
+        assert_eq!(w.try_sh("cs1", "systemctl restart moosefs-chunkserver", 120).0, 0);
+        w.wait_until("cs1", "ss -Hltn 'sport = :9422' | grep .", 60);
+        assert_has_durable_writes(w, "cs1");
     }),
 ];

@@ -25,7 +25,7 @@ const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); [ 
                              >/root/written; else echo $n >>/root/errors; fi; read -r b _ \
                              </proc/uptime; took=$((${b%.*}${b#*.} - ${a%.*}${a#*.})); [ $took -le \
                              $longest ] || { longest=$took; echo $longest >/root/longest; }; [ \
-                             $took -le 200 ] || echo \"$(date +%T) after $took\" >>/root/stalls; \
+                             $took -le 200 ] || echo \"$(date +%s) after $took\" >>/root/stalls; \
                              sleep 0.2; done";
 
 /// Starts [`WRITER_SCRIPT`] in a `directory` of a client, and waits for its first write.
@@ -45,6 +45,12 @@ pub fn on_nodes_in_parallel(nodes: &[&str], work: impl Fn(&str) + Sync) {
             handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
     });
+}
+
+/// Asserts that the default chunkserver of `node` has loaded the library for durable writes.
+pub fn assert_has_durable_writes(w: &LabWorld, node: &str) {
+    let status = "/usr/local/lib/mfs-ha/program chunk-commit status moosefs-chunkserver";
+    w.sh(node, &format!("{status} | grep -x state=active"));
 }
 
 /// Configures the lab's repository on a node, and installs `packages` from it.

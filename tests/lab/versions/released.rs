@@ -102,17 +102,18 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_provision_without_outage(w, &[]);
     }),
     ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
-        // One chunkserver cannot hold two copies, which causes a warning. The single witness, the
-        // missing `jobs` and the age of MooseFS cause notices. So does group commit until the
-        // switchover, if the earlier HA agent has started mfsmaster.
+        // One chunkserver can neither hold two copies nor restart safely for durable writes, which
+        // causes two warnings. The single witness, the missing `jobs` and the age of MooseFS cause
+        // notices. So does group commit until the switchover, if the earlier HA agent has started
+        // mfsmaster.
         let status = w.mfsctl(&["status"], 120).assert_exit(1);
         let summary = if status.stdout.contains("group-commit-off") {
-            "(1 warning, 4 notices)"
+            "(2 warnings, 4 notices)"
         } else {
-            "(1 warning, 3 notices)"
+            "(2 warnings, 3 notices)"
         };
         let notices = ["witnesses-few", "jobs-unscheduled", "security-fixes-missing"];
-        status.assert_output(&notices).assert_output(&[summary, "missing 0"]);
+        status.assert_output(&notices).assert_output(&[summary, "sync-writes-off", "missing 0"]);
         w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
         w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200)
             .assert_exit(0);

@@ -71,11 +71,10 @@ pub fn write_archive(w: &LabWorld, master: &str) {
     }
 }
 
-/// Returns what would differ if a chunk of the archive had been copied, or a chunkserver or a mount
-/// restarted.
+/// Returns what would differ if a chunk of the archive had been copied, or a mount restarted.
 pub fn identify_chunks_and_processes(w: &LabWorld) -> Vec<String> {
-    let chunks = "pgrep -o -x mfschunkserver && find /srv/chunks -name 'chunk_000000000000000[1-8]_*' \
-                  -printf '%p %i %T@\\n' | sort";
+    let chunks =
+        "find /srv/chunks -name 'chunk_000000000000000[1-8]_*' -printf '%p %i %T@\\n' | sort";
     let chunkservers = CHUNKSERVERS.map(|node| w.sh(node, chunks));
     let mounts = CLIENTS.map(|node| w.sh(node, "pgrep -o mfsmount"));
     [chunkservers, mounts].concat()

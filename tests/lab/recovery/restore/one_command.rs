@@ -49,6 +49,7 @@ pub const COMMAND_SCENARIOS: &[LabScenario] = &[
         w.sh(&active, "systemctl -q is-active moosefs-master");
         for master in MASTERS {
             w.sh(master, "! ls -d /sys/block/drbd* && ! pgrep -a 'keepalived|mfs-'");
+            w.sh(master, "[ ! -e /usr/local/lib/mfs-ha ]");
         }
         w.assert_files_are_removed(&[node_files::Removal::WithHa]);
         verify_files(w, "a");
