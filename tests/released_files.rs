@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 const STORED_DIR: &str = "tests/fixtures/released/stored";
 const RELEASES_WITHOUT_JOBS: [&str; 3] = ["4ddd1b8", "83ec65d4", "04b1f27b"];
-const RELEASES_WITH_JOBS: [&str; 2] = ["9266a11f", "4152c970"];
+const RELEASES_WITH_JOBS: [&str; 3] = ["9266a11f", "4152c970", "b4481836"];
 
 fn release_dir(commit: &str) -> PathBuf {
     Path::new(STORED_DIR).join(commit)

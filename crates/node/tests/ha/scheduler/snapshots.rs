@@ -75,7 +75,7 @@ fn the_newest_snapshots_survive_another_time_zone_a_manual_run_and_a_pause() {
 #[test]
 fn the_snapshots_of_a_released_version_expire() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/released/stored");
-    let names = ["9266a11f", "4152c970"]
+    let names = ["9266a11f", "4152c970", "b4481836"]
         .map(|release| fs::read_to_string(stored.join(release).join("snapshots.txt")).unwrap())
         .concat();
     let mfsmaster = RealMfsmaster::find_all().remove(0);
