@@ -20,7 +20,7 @@ use crate::provisioning::{
     convert, guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
     source_build,
 };
-use crate::recovery::{backup, lost_site, only_copy, restore, site_power_cut, volume};
+use crate::recovery::{backup, lost_site, only_copy, power_cut, restore, volume};
 use crate::runner::group::ScenarioGroup;
 use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade, system_upgrade};
 use crate::{LabScenario, chaos};
@@ -35,6 +35,7 @@ macro_rules! inventory {
 // Groups with the same inventory share one saved cluster.
 const SMALL: &str = inventory!("small");
 const SEVEN_NODES: &str = inventory!("seven-nodes");
+const POWER_CUT: &str = inventory!("power-cut");
 
 const START: &[LabScenario] = &[("a_provisioned_cluster_starts", LabWorld::start_cluster)];
 
@@ -263,11 +264,36 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS])
         .timed(),
     ScenarioGroup::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),
-    ScenarioGroup::new("site-power-cut", inventory!("rollback"), &[site_power_cut::SCENARIOS]),
+    ScenarioGroup::new(
+        "chunkserver-power-cut",
+        POWER_CUT,
+        &[power_cut::SETUP, power_cut::CHUNKSERVER_SCENARIOS],
+    )
+    .variant("bookworm"),
+    ScenarioGroup::new(
+        "chunkserver-power-cut-moosefs-4",
+        POWER_CUT,
+        &[power_cut::SETUP, power_cut::CHUNKSERVER_SCENARIOS],
+    )
+    .variant("trixie"),
+    ScenarioGroup::new("site-power-cut", POWER_CUT, &[power_cut::SETUP, power_cut::SITE_SCENARIOS])
+        .variant("bookworm"),
     ScenarioGroup::new(
         "site-power-cut-moosefs-4",
-        inventory!("rollback"),
-        &[site_power_cut::SCENARIOS],
+        POWER_CUT,
+        &[power_cut::SETUP, power_cut::SITE_SCENARIOS],
+    )
+    .variant("trixie"),
+    ScenarioGroup::new(
+        "power-cut-damage",
+        POWER_CUT,
+        &[power_cut::SETUP, power_cut::damage::SCENARIOS],
+    )
+    .variant("bookworm"),
+    ScenarioGroup::new(
+        "power-cut-damage-moosefs-4",
+        POWER_CUT,
+        &[power_cut::SETUP, power_cut::damage::SCENARIOS],
     )
     .variant("trixie"),
     // Operations

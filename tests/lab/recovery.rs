@@ -3,6 +3,6 @@
 pub mod backup;
 pub mod lost_site;
 pub mod only_copy;
+pub mod power_cut;
 pub mod restore;
-pub mod site_power_cut;
 pub mod volume;

@@ -8,6 +8,9 @@
 //!   acknowledges only what was fsynced.
 //! - `recorder check DIR LOG` compares `DIR` with `LOG`, on another client, and prints `key=value`
 //!   lines.
+//! - `recorder change ADDRESS WRITERS` changes and fsyncs files as the test at `ADDRESS` commands.
+//! - `recorder describe-files` and `recorder describe-replicas DISK` print which of those changes
+//!   the files named on standard input, or the chunks on a disk, contain.
 //! - `recorder probe DIR STOP` reads and writes until `STOP` exists, and prints the longest read
 //!   and write.
 //! - `recorder throughput create|write|read|rename SECONDS DIR...` runs `recorder work` in each `DIR`, and
@@ -17,7 +20,10 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod change;
 mod check;
+mod describe;
+mod pattern;
 mod probe;
 mod record;
 mod throughput;
@@ -52,6 +58,9 @@ fn run_command(args: &[&str]) -> io::Result<()> {
             number(load_writers)?,
         ),
         ["check", dir, log] => check::run_check(Path::new(dir), Path::new(log)),
+        ["change", address, writers] => change::run_change(address, number(writers)?),
+        ["describe-files"] => describe::run_describe_files(),
+        ["describe-replicas", disk] => describe::run_describe_replicas(Path::new(disk)),
         ["probe", dir, stop] => probe::run_probe(Path::new(dir), Path::new(stop)),
         ["throughput", workload, seconds, dirs @ ..] => {
             throughput::run_throughput(workload, number(seconds)?, dirs)
