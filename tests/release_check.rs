@@ -18,7 +18,7 @@ const ALL_CALLS: [&str; 11] = [
     "test-lab LAB=main-faults",
     "test-lab LAB=memory-faults::single_faults_lose_nothing_with_a_cold_standby",
     "test-lab LAB=convert",
-    "test-lab LAB=upgrade-from-4152c970",
+    "test-lab LAB=upgrade-from-b4481836",
     "dist",
     "static-build",
     SIMULATION_CALL,

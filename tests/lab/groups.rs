@@ -373,6 +373,13 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("upgrade-from-4152c970", SMALL, &[released::SCENARIOS])
         .variant("4152c970")
         .timed(),
+    ScenarioGroup::new(
+        "upgrade-from-b4481836",
+        inventory!("released"),
+        &[released::durable_writes::SCENARIOS],
+    )
+    .variant("b4481836")
+    .timed(),
     ScenarioGroup::new("memory-commit-from-4152c970", SMALL, &[released::MEMORY_COMMIT_SCENARIOS])
         .variant("4152c970")
         .timed(),

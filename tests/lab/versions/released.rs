@@ -1,10 +1,13 @@
 //! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current
 //! mfsctl takes it over while a client writes. The group's variant is the commit of that release.
 
+pub mod durable_writes;
 pub mod running_services;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use mfsctl::inventory::model::NodeRole;
 
 use crate::LabScenario;
 use crate::chaos::client::{self, RecorderRun};
@@ -25,6 +28,8 @@ const SAVED_SCRIPTS_ARCHIVE: &str = "/root/released.tar";
 const NODE_PROGRAM: &str = "/usr/local/lib/mfs-ha/program";
 /// The longest that a client operation may take during the update. Any failover would take longer.
 const MAX_STALL_SECS: f64 = 4.5;
+/// The same for an update that restarts the chunkservers, as its plan announces.
+const MAX_STALL_WITH_RESTARTS_SECS: f64 = 10.0;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("earlier_release_provisions_the_cluster", |w| {
@@ -102,18 +107,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_provision_without_outage(w, &[]);
     }),
     ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
-        // One chunkserver can neither hold two copies nor restart safely for durable writes, which
-        // causes two warnings. The single witness, the missing `jobs` and the age of MooseFS cause
-        // notices. So does group commit until the switchover, if the earlier HA agent has started
-        // mfsmaster.
-        let status = w.mfsctl(&["status"], 120).assert_exit(1);
-        let summary = if status.stdout.contains("group-commit-off") {
-            "(2 warnings, 4 notices)"
-        } else {
-            "(2 warnings, 3 notices)"
-        };
-        let notices = ["witnesses-few", "jobs-unscheduled", "security-fixes-missing"];
-        status.assert_output(&notices).assert_output(&[summary, "sync-writes-off", "missing 0"]);
+        assert_only_expected_findings(w);
         w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
         w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200)
             .assert_exit(0);
@@ -172,6 +166,7 @@ pub const MEMORY_COMMIT_SCENARIOS: &[LabScenario] = &[
 /// service does not move, and that a second run has nothing to do.
 fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
     let active = serving_master(w);
+    let chunkserver_pids = list_chunkserver_pids(w);
     let client = RecorderRun::start(
         w,
         "cl",
@@ -182,9 +177,42 @@ fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
         w.mfsctl(&[&["provision", "--yes"], extra_args].concat(), TIMEOUT_SECS).assert_exit(0);
     println!("  {:.0} s", run.elapsed.as_secs_f64());
     let stall = client.finish_and_assert_no_loss("provision");
-    assert!(stall < MAX_STALL_SECS, "an operation took {stall:.1} s");
+
+    let has_restarted = list_chunkserver_pids(w) != chunkserver_pids;
+    assert!(!has_restarted || chunkserver_pids.len() > 1, "the only chunkserver was restarted");
+    let limit = if has_restarted { MAX_STALL_WITH_RESTARTS_SECS } else { MAX_STALL_SECS };
+    assert!(stall < limit, "an operation took {stall:.1} s");
     assert_eq!(serving_master(w), active, "nobody asked for a move");
     w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
+}
+
+/// Asserts that `status` reports only what follows from the inventory.
+fn assert_only_expected_findings(w: &LabWorld) {
+    let status = w.mfsctl(&["status"], 120).assert_output(&["missing 0"]);
+    let mut notices = vec!["jobs-unscheduled", "security-fixes-missing"];
+    // This lasts until the next switchover, if the earlier HA agent has started mfsmaster.
+    if status.stdout.contains("group-commit-off") {
+        notices.push("group-commit-off");
+    }
+
+    if list_chunkservers(w).len() > 1 {
+        let summary = format!("({} notices)", notices.len());
+        status.assert_exit(0).assert_output(&notices).assert_output(&[&summary]);
+    } else {
+        // A single chunkserver cannot hold two copies, and may not restart to load the library.
+        notices.push("witnesses-few");
+        let summary = format!("(2 warnings, {} notices)", notices.len());
+        status.assert_exit(1).assert_output(&notices).assert_output(&[&summary, "sync-writes-off"]);
+    }
+}
+
+fn list_chunkservers(w: &LabWorld) -> Vec<String> {
+    let cluster = w.load_cluster();
+    cluster.nodes_with_role(NodeRole::Chunkserver).map(|node| node.name.clone()).collect()
+}
+
+fn list_chunkserver_pids(w: &LabWorld) -> Vec<String> {
+    list_chunkservers(w).iter().map(|node| w.sh(node, "pgrep -x mfschunkserver")).collect()
 }
 
 fn has_node_program(release: &str) -> bool {
