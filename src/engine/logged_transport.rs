@@ -243,22 +243,38 @@ impl Transport for LoggedTransport {
         deadline: Duration,
     ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         let node = self.node.as_str();
-        let address = format!("{host}:{port}");
         let started = Instant::now();
         let result = self.inner.open_tcp(host, port, deadline);
-        let elapsed_ms = started.elapsed().as_millis();
-        let stream = result.inspect_err(|error| {
-            debug!(
-                target: "protocol",
-                node,
-                address,
-                elapsed_ms,
-                %error,
-                "connection failed"
-            )
-        })?;
-        debug!(target: "protocol", node, address, elapsed_ms, "connected");
-        Ok(Box::new(LoggedStream::new(node, stream)))
+        log_connection(node, &format!("{host}:{port}"), started, result.as_ref().err());
+        Ok(Box::new(LoggedStream::new(node, result?)))
+    }
+
+    fn open_tcp_pool<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+        count: usize,
+    ) -> Result<Vec<Box<dyn TunnelStream + 'a>>, RemoteError> {
+        let node = self.node.as_str();
+        let started = Instant::now();
+        let result = self.inner.open_tcp_pool(host, port, timeout, count);
+        log_connection(node, &format!("{host}:{port}"), started, result.as_ref().err());
+
+        let with_log =
+            |stream| -> Box<dyn TunnelStream + 'a> { Box::new(LoggedStream::new(node, stream)) };
+        Ok(result?.into_iter().map(with_log).collect())
+    }
+}
+
+/// Logs the outcome of an attempt to connect from `node` to `address`.
+fn log_connection(node: &str, address: &str, started: Instant, error: Option<&RemoteError>) {
+    let elapsed_ms = started.elapsed().as_millis();
+    match error {
+        Some(error) => {
+            debug!(target: "protocol", node, address, elapsed_ms, %error, "connection failed")
+        }
+        None => debug!(target: "protocol", node, address, elapsed_ms, "connected"),
     }
 }
 

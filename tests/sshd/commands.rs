@@ -489,6 +489,29 @@ fn tcp_goes_through_the_node() {
     run_with_timeout(30, || assert_tcp_tunnel_works(&mut SshdSandbox::start_default().connect()));
 }
 
+#[test]
+fn a_pool_has_separate_connections_or_a_single_relay() {
+    run_with_timeout(60, || {
+        for (config, sizes) in [("", 2..=3), ("AllowTcpForwarding no", 1..=1)] {
+            let server = SshdSandbox::start(&SshdSetup { config, ..SshdSetup::default() });
+            let mut node = server.connect();
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let port = listener.local_addr().unwrap().port();
+
+            let mut pool =
+                node.open_tcp_pool("127.0.0.1", port, Duration::from_secs(5), 3).unwrap();
+
+            assert!(sizes.contains(&pool.len()), "{config}: {}", pool.len());
+            for number in 0..pool.len() {
+                write!(listener.accept().unwrap().0, "{number}").unwrap();
+            }
+            for (number, stream) in pool.iter_mut().enumerate().rev() {
+                assert_eq!(std::io::read_to_string(stream).unwrap(), number.to_string());
+            }
+        }
+    });
+}
+
 /// Opens a tunnel to a port that never answers, and asserts that this times out.
 fn assert_tunnel_times_out(node: &mut dyn Transport) {
     // One connection fills the accept queue, so no further one is answered.

@@ -413,6 +413,18 @@ pub trait Transport: Send {
         })
     }
 
+    /// Opens up to `count` TCP connections like [`Transport::open_tcp`], which can be used side by
+    /// side. Returns at least one.
+    fn open_tcp_pool<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+        _count: usize,
+    ) -> Result<Vec<Box<dyn TunnelStream + 'a>>, RemoteError> {
+        Ok(vec![self.open_tcp(host, port, timeout)?])
+    }
+
     /// Returns whether this transport is unusable because [`Transport::open_tcp`] timed out. The
     /// node itself may be healthy.
     fn needs_reconnect(&self) -> bool {

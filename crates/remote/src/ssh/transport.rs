@@ -1,7 +1,9 @@
 //! Runs commands, the held command and TCP tunnels over one SSH session. The entry point is
 //! [`SshTransport`].
 
+use std::cell::RefCell;
 use std::io::{self, Cursor, Read, Write};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use ssh2::{Channel, Session};
@@ -25,6 +27,9 @@ const LOCAL_TIMEOUT_GRACE: Duration = Duration::from_secs(10);
 /// until the command's own timeout. A command that has not started dies when its output is closed,
 /// even if the host recovers later.
 const COMMAND_START_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long further connections are added to a pool. Each takes a round trip, and a server may
+/// close the first ones if they stay idle.
+const POOL_OPENING_TIME: Duration = Duration::from_secs(1);
 /// Bytes read or written at once.
 const BUFFER_SIZE: usize = 32 * 1024;
 /// The number of bytes that are retained from the end of a streamed command's standard error.
@@ -300,6 +305,41 @@ impl SshTransport {
         }
     }
 
+    /// Has sshd connect to `host:port`. Returns `None` if it forbids port forwarding.
+    fn open_forwarded_channel(
+        &mut self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+    ) -> Result<Option<Channel>, RemoteError> {
+        self.link.keep_alive()?;
+        let deadline = Instant::now() + timeout;
+        let node = self.link.node.clone();
+        let address = format!("{host}:{port}");
+        let opened = self.link.retry_until(deadline, |session: &Session| {
+            session.channel_direct_tcpip(host, port, None)
+        });
+        match opened {
+            Ok(channel) => Ok(Some(channel)),
+            Err(LinkFailure::Lost(error)) => Err(error),
+            Err(LinkFailure::TimedOut) => {
+                // A half-open channel would be handed to the next caller that opens one.
+                self.link.mark_lost(format!("no answer while connecting to {address}"));
+                self.has_half_open_tunnel = true;
+                Err(connect_timeout_error(&node, &address, timeout))
+            }
+            // This means `AllowTcpForwarding no`. sshd 7.4 also reports it when there is no route.
+            Err(LinkFailure::Ssh(e)) if ssh_error_message(&e).contains("prohibited") => Ok(None),
+            Err(LinkFailure::Ssh(e)) if is_channel_refused(&e) => {
+                Err(RemoteError::Refused { node, address })
+            }
+            Err(LinkFailure::Ssh(e)) => Err(RemoteError::Unreachable {
+                node,
+                reason: format!("{address}: {}", ssh_error_message(&e)),
+            }),
+        }
+    }
+
     /// Opens a TCP connection from the node with a bash relay that runs as the login user, for
     /// servers that forbid port forwarding.
     fn open_tcp_via_bash<'a>(
@@ -330,7 +370,7 @@ impl SshTransport {
         };
 
         let stream = TcpChannel {
-            link: &mut self.link,
+            link: Rc::new(RefCell::new(&mut self.link)),
             channel,
             timeout,
             buffered: Cursor::new(rest.stdout),
@@ -486,39 +526,41 @@ impl Transport for SshTransport {
         port: u16,
         timeout: Duration,
     ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
-        self.link.keep_alive()?;
-        let deadline = Instant::now() + timeout;
-        let node = self.link.node.clone();
-        let address = format!("{host}:{port}");
-        let opened = self.link.retry_until(deadline, |session: &Session| {
-            session.channel_direct_tcpip(host, port, None)
-        });
-        match opened {
-            Ok(channel) => Ok(Box::new(TcpChannel {
-                link: &mut self.link,
-                channel,
-                timeout,
-                buffered: Cursor::default(),
-            })),
-            Err(LinkFailure::Lost(error)) => Err(error),
-            Err(LinkFailure::TimedOut) => {
-                // A half-open channel would be handed to the next caller that opens one.
-                self.link.mark_lost(format!("no answer while connecting to {address}"));
-                self.has_half_open_tunnel = true;
-                Err(connect_timeout_error(&node, &address, timeout))
+        match self.open_forwarded_channel(host, port, timeout)? {
+            Some(channel) => {
+                let link = Rc::new(RefCell::new(&mut self.link));
+                Ok(Box::new(TcpChannel { link, channel, timeout, buffered: Cursor::default() }))
             }
-            // This means `AllowTcpForwarding no`. sshd 7.4 also reports it when there is no route.
-            Err(LinkFailure::Ssh(e)) if ssh_error_message(&e).contains("prohibited") => {
-                self.open_tcp_via_bash(host, port, timeout)
-            }
-            Err(LinkFailure::Ssh(e)) if is_channel_refused(&e) => {
-                Err(RemoteError::Refused { node, address })
-            }
-            Err(LinkFailure::Ssh(e)) => Err(RemoteError::Unreachable {
-                node,
-                reason: format!("{address}: {}", ssh_error_message(&e)),
-            }),
+            None => self.open_tcp_via_bash(host, port, timeout),
         }
+    }
+
+    fn open_tcp_pool<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+        count: usize,
+    ) -> Result<Vec<Box<dyn TunnelStream + 'a>>, RemoteError> {
+        // Each relay takes one of sshd's few sessions, so only one is started.
+        let Some(first) = self.open_forwarded_channel(host, port, timeout)? else {
+            return Ok(vec![self.open_tcp_via_bash(host, port, timeout)?]);
+        };
+
+        let started = Instant::now();
+        let mut channels = vec![first];
+        while channels.len() < count && started.elapsed() < POOL_OPENING_TIME {
+            let Ok(Some(channel)) = self.open_forwarded_channel(host, port, timeout) else { break };
+            channels.push(channel);
+        }
+        self.link.check_not_lost()?;
+
+        let link = Rc::new(RefCell::new(&mut self.link));
+        let into_stream = |channel| -> Box<dyn TunnelStream + 'a> {
+            let link = Rc::clone(&link);
+            Box::new(TcpChannel { link, channel, timeout, buffered: Cursor::default() })
+        };
+        Ok(channels.into_iter().map(into_stream).collect())
     }
 }
 
@@ -600,7 +642,8 @@ impl CommandIo {
 
 /// A TCP connection made by the node.
 struct TcpChannel<'a> {
-    link: &'a mut SshLink,
+    /// The session, which the connections of a pool share.
+    link: Rc<RefCell<&'a mut SshLink>>,
     channel: Channel,
     /// The timeout of one read or write.
     timeout: Duration,
@@ -625,7 +668,7 @@ impl TcpChannel<'_> {
             if Instant::now() >= deadline {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            self.link.wait(deadline).map_err(io::Error::other)?;
+            self.link.borrow_mut().wait(deadline).map_err(io::Error::other)?;
         }
     }
 }
@@ -658,6 +701,7 @@ impl Write for TcpChannel<'_> {
 
 impl Drop for TcpChannel<'_> {
     fn drop(&mut self) {
-        let _ = self.link.complete_or_mark_lost("closing a channel", |_| self.channel.close());
+        let mut link = self.link.borrow_mut();
+        let _ = link.complete_or_mark_lost("closing a channel", |_| self.channel.close());
     }
 }
