@@ -17,6 +17,7 @@
 
 mod activity;
 mod charts;
+mod checksums;
 mod chunkserver_command;
 mod chunkservers;
 mod classes;
@@ -44,6 +45,7 @@ use std::io::{Read, Write};
 use std::time::Duration;
 
 pub use activity::{MasterActivity, OperationCounters};
+pub use checksums::{BLOCK_SIZE, BlockChecksums, ReplicaAnswer, ReplicaDigest, ReplicaId};
 pub use chunkserver_command::{ChunkserverCommand, ChunkserverCommandStatus};
 pub use chunkservers::{ChunkserverInfo, ChunkserverLoad, DiskRemovalState, MaintenanceMode};
 pub use classes::{ArchiveRule, ClassFulfillment, StorageClass, StoragePhase};

@@ -19,6 +19,9 @@ const HEADER_LENGTH: usize = 8;
 /// of its request plus one.
 const REQUEST_NAMES: &[(u32, &str)] = &[
     (10, "GET_VERSION"),
+    (250, "GET_CHUNK_BLOCKS"),
+    (300, "GET_CHUNK_CHECKSUM"),
+    (302, "GET_CHUNK_CHECKSUM_TAB"),
     (350, "SCLASS_CREATE"),
     (400, "FUSE_REGISTER"),
     (406, "FUSE_LOOKUP"),
@@ -27,6 +30,7 @@ const REQUEST_NAMES: &[(u32, &str)] = &[
     (418, "FUSE_MKDIR"),
     (422, "FUSE_RMDIR"),
     (428, "FUSE_READDIR"),
+    (432, "FUSE_READ_CHUNK"),
     (436, "FUSE_WRITE_CHUNK_END"),
     (438, "FUSE_APPEND_SLICE"),
     (440, "FUSE_CHECK"),

@@ -23,7 +23,8 @@ use std::io::{self, BufReader, Read, Write};
 use std::time::{Duration, Instant};
 
 pub use chunks::{
-    CHUNK_SIZE, ChunkCopies, ChunkCopy, CopyHistogram, CopyState, RepairCounts, WRITE_QUOTA_RESERVE,
+    CHUNK_SIZE, ChunkCopies, ChunkCopy, ChunkPosition, CopyHistogram, CopyState, RepairCounts,
+    WRITE_QUOTA_RESERVE,
 };
 use md5::{Digest, Md5};
 use restrictions::{DisableFlag, ExportRestrictions};
@@ -35,7 +36,7 @@ pub use status::MasterStatus;
 pub use trash::{TrashEntry, TrashFile};
 pub use tree::{
     DirStats, DirectoryEntry, Inode, InodeAttributes, InodeKind, MAX_NAME_LENGTH,
-    MAX_TRASH_PATH_LENGTH, ROOT_INODE,
+    MAX_TRASH_PATH_LENGTH, ROOT_INODE, TreeWalk,
 };
 
 pub use super::QuotaState;
@@ -355,14 +356,47 @@ impl<'a> FileSystemSession<'a> {
         Ok(responses)
     }
 
-    /// Receives the response to the request `request_id`. It holds either a payload or a single
-    /// status byte, where 0 means success.
+    /// Sends short requests that the master may answer in any order, and returns the responses in
+    /// the order of the requests.
+    fn send_unordered_batch(
+        &mut self,
+        message: SessionMessage,
+        payloads: &[Vec<u8>],
+    ) -> Result<Vec<SessionResponse>, FilesError> {
+        let mut responses = Vec::with_capacity(payloads.len());
+        for window in payloads.chunks(MAX_REQUESTS_IN_FLIGHT) {
+            let first = self.next_request_id;
+            let mut batch = Vec::new();
+            for payload in window {
+                let id = self.next_request_id.to_be_bytes();
+                batch.extend(encode_frame(message, &[&id[..], payload].concat()));
+                self.next_request_id = self.next_request_id.wrapping_add(1);
+            }
+            frame::send_frames(&mut self.stream, message.name, &batch)?;
+
+            let mut received = vec![None; window.len()];
+            for _ in window {
+                let payload = self.receive_payload(message)?;
+                let mut reader = PayloadReader::new(message.name, &payload);
+                let id = reader.read_u32()?;
+                let Some(slot @ None) = received.get_mut(id.wrapping_sub(first) as usize) else {
+                    let reason = format!("unexpected answer to request {id}");
+                    return Err(reader.malformed_error(reason).into());
+                };
+                *slot = Some(decode_response(payload));
+            }
+            responses.extend(received.into_iter().flatten());
+        }
+        Ok(responses)
+    }
+
+    /// Receives the response to the request `request_id`.
     fn receive_response(
         &mut self,
         message: SessionMessage,
         request_id: u32,
     ) -> Result<SessionResponse, ProtocolError> {
-        let mut payload = self.receive_payload(message)?;
+        let payload = self.receive_payload(message)?;
         let mut reader = PayloadReader::new(message.name, &payload);
         let received_id = reader.read_u32()?;
         if received_id != request_id {
@@ -370,11 +404,17 @@ impl<'a> FileSystemSession<'a> {
                 "unexpected answer to request {received_id} instead of {request_id}"
             )));
         }
-        Ok(match payload.as_slice() {
-            [_, _, _, _, 0] => Ok(Vec::new()),
-            [_, _, _, _, status] => Err(MasterStatus(*status)),
-            _ => Ok(payload.split_off(4)),
-        })
+        Ok(decode_response(payload))
+    }
+}
+
+/// Decodes what follows the request's id in a response: either a payload or a single status byte,
+/// where 0 means success.
+fn decode_response(mut payload: Vec<u8>) -> SessionResponse {
+    match payload.as_slice() {
+        [_, _, _, _, 0] => Ok(Vec::new()),
+        [_, _, _, _, status] => Err(MasterStatus(*status)),
+        _ => Ok(payload.split_off(4)),
     }
 }
 
@@ -482,6 +522,34 @@ mod tests {
             sum.add_attempt(RepairCounts { unchanged, erased, older });
         }
         assert_eq!(sum, RepairCounts { unchanged: 2, erased: 1, older: 1 });
+    }
+
+    #[test]
+    fn parts_and_outdated_copies_are_not_replicas() {
+        let copy =
+            |port, state, part| ChunkCopy { address: [10, 0, 0, 1].into(), port, state, part };
+        let copies = vec![
+            copy(1, CopyState::Valid, 0),
+            copy(2, CopyState::MarkedForRemoval, 0),
+            copy(3, CopyState::Outdated, 0),
+            copy(4, CopyState::Invalid, 0),
+            copy(5, CopyState::Valid, 0x10),
+        ];
+        let chunk = ChunkCopies { index: 0, span: 1, chunk: 1, version: 1, copies };
+
+        assert_eq!(Vec::from_iter(chunk.readable_replicas().map(|server| server.port())), [1, 2]);
+    }
+
+    #[test]
+    fn a_locked_chunk_is_answered_after_later_ones() {
+        let mut files = session_with_responses(&[
+            (433, &[0, 0, 0, 1, 2, 0, 0]),
+            (433, &[0, 0, 0, 2, MasterStatus::ENOENT.0]),
+            (433, &[0, 0, 0, 0, MasterStatus::LOCKED.0]),
+        ]);
+        let positions = [0, 1, 2].map(|index| ChunkPosition { file: Inode(5), index });
+
+        assert_eq!(files.wait_until_unlocked(&positions).unwrap(), [false, true, true]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use super::{ProtocolError, ProtocolStream};
 
 /// Sent by either side to keep a connection alive.
-const NOP: u32 = 0;
+pub(super) const NOP: u32 = 0;
 /// A complete NOP frame.
 pub(super) const NOP_FRAME: &[u8] = &[0; 8];
 /// The commands that a master sends to registered clients unsolicited: changed files, and

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::protocol::wire::PayloadReader;
 
+const READ: SessionMessage = SessionMessage { name: "FUSE_READ_CHUNK", command: 432 };
 const WRITE_END: SessionMessage = SessionMessage { name: "FUSE_WRITE_CHUNK_END", command: 436 };
 const CHECK: SessionMessage = SessionMessage { name: "FUSE_CHECK", command: 440 };
 const REPAIR: SessionMessage = SessionMessage { name: "FUSE_REPAIR", command: 466 };
@@ -47,6 +48,12 @@ impl CopyHistogram {
         self.by_copies.iter().sum()
     }
 
+    /// Returns the positions of the chunks and holes of `file`, which this histogram counts.
+    pub fn positions(self, file: Inode) -> impl Iterator<Item = ChunkPosition> {
+        let count = self.total_chunks().saturating_add(self.holes);
+        (0..count).map(move |index| ChunkPosition { file, index })
+    }
+
     /// Returns the number of chunks that have fewer than `copies` copies.
     pub fn chunks_with_fewer_copies(&self, copies: usize) -> u32 {
         self.by_copies.iter().take(copies).sum()
@@ -58,6 +65,14 @@ impl CopyHistogram {
         self.holes = self.holes.saturating_add(other.holes);
         self
     }
+}
+
+/// The place of a chunk in a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChunkPosition {
+    pub file: Inode,
+    /// The position in the file, starting at 0.
+    pub index: u32,
 }
 
 /// One chunk of a file with its copies, or a run of holes.
@@ -90,10 +105,19 @@ impl ChunkCopies {
     /// Returns whether the chunk can be read: it is a hole, or has a full copy or enough
     /// erasure-coded parts.
     pub fn is_readable(&self) -> bool {
-        self.chunk == 0
-            || self.is_recoverable_from(|state| {
-                matches!(state, CopyState::Valid | CopyState::MarkedForRemoval)
-            })
+        self.chunk == 0 || self.is_recoverable_from(CopyState::is_readable)
+    }
+
+    /// Returns the chunkservers from which clients may read a full copy.
+    pub fn readable_replicas(&self) -> impl Iterator<Item = SocketAddrV4> {
+        let full_copies = self.copies.iter().filter(|copy| copy.erasure_part().is_none());
+        full_copies
+            .filter(|copy| copy.state.is_readable())
+            .map(|copy| SocketAddrV4::new(copy.address, copy.port))
+    }
+
+    pub fn has_erasure_parts(&self) -> bool {
+        self.copies.iter().any(|copy| copy.erasure_part().is_some())
     }
 
     /// Returns whether the chunk is unreadable, and a repair by the master would give it another
@@ -176,6 +200,12 @@ pub enum CopyState {
     Invalid,
 }
 
+impl CopyState {
+    fn is_readable(self) -> bool {
+        matches!(self, Self::Valid | Self::MarkedForRemoval)
+    }
+}
+
 /// The numbers of a file's chunks by the outcome of a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct RepairCounts {
@@ -212,6 +242,71 @@ impl FileSystemSession<'_> {
             .try_for_each(|response| response.map(drop).map_err(FilesError::Status))
     }
 
+    /// Waits until no client writes to the chunks at `positions`, and returns for each whether such
+    /// a moment came. The master waits for up to 30 seconds. Changes nothing.
+    pub fn wait_until_unlocked(
+        &mut self,
+        positions: &[ChunkPosition],
+    ) -> Result<Vec<bool>, FilesError> {
+        const KEEP_ACCESS_TIME: &[u8] = &[0];
+        let request = |position: &ChunkPosition| {
+            [&position.file.0.to_be_bytes(), &position.index.to_be_bytes(), KEEP_ACCESS_TIME]
+                .concat()
+        };
+
+        let requests = Vec::from_iter(positions.iter().map(request));
+        let responses = self.send_unordered_batch(READ, &requests)?;
+        let is_unlocked =
+            |response| !matches!(response, Err(MasterStatus::LOCKED | MasterStatus::CHUNKBUSY));
+        Ok(responses.into_iter().map(is_unlocked).collect())
+    }
+
+    /// Makes all clients drop what they have cached of these chunks, each given by its position and
+    /// its id. The files and their times stay as they are.
+    ///
+    /// It announces the end of a write, which also releases the chunk's lock. So no client may be
+    /// writing to the chunk.
+    pub fn invalidate_client_caches(
+        &mut self,
+        chunks: &[(ChunkPosition, u64)],
+    ) -> Result<(), FilesError> {
+        const NO_LENGTH_OR_FLAGS: &[u8] = &[0; 9];
+        let request = |(position, chunk): &(ChunkPosition, u64)| {
+            let file = position.file.0.to_be_bytes();
+            let index = position.index.to_be_bytes();
+            (WRITE_END, [&chunk.to_be_bytes()[..], &file, &index, NO_LENGTH_OR_FLAGS].concat())
+        };
+
+        self.send_batch(chunks.iter().map(request).collect())?
+            .into_iter()
+            .try_for_each(|response| response.map(drop).map_err(FilesError::Status))
+    }
+
+    /// Returns the chunk at each of `positions`, in order. An entry is `None` for a hole, and if the
+    /// file no longer exists.
+    pub fn query_chunks(
+        &mut self,
+        positions: &[ChunkPosition],
+    ) -> Result<Vec<Option<ChunkCopies>>, FilesError> {
+        let with_parts = self.lists_erasure_parts();
+        let requests = positions.iter().map(|position| chunk_request(*position, with_parts));
+        let responses = self.send_batch(requests.collect())?;
+
+        let decode = |(position, response): (&ChunkPosition, _)| match response {
+            Err(MasterStatus::ENOENT | MasterStatus::EPERM) => Ok(None),
+            response => {
+                let chunk = decode_chunk_copies(position.index, response, with_parts)?;
+                Ok((chunk.chunk != 0).then_some(chunk))
+            }
+        };
+        positions.iter().zip(responses).map(decode).collect()
+    }
+
+    /// Returns whether the master lists the parts of erasure-coded chunks on request.
+    fn lists_erasure_parts(&self) -> bool {
+        self.version().major >= 4
+    }
+
     /// Returns a histogram of chunk copies for each of `files`, in order. An entry is `None` if the
     /// inode is not a file or no longer exists.
     pub fn count_copies(
@@ -240,11 +335,8 @@ impl FileSystemSession<'_> {
         let known = decode_copy_histogram(&self.send_request(CHECK, &file.0.to_be_bytes())?)?;
         let known = count.min(known.total_chunks().saturating_add(known.holes));
 
-        // Since 4.0, the master lists the parts of erasure-coded chunks on request.
-        let with_parts = self.version().major >= 4;
-        let mode: &[u8] = if with_parts { &[1] } else { &[] };
-        let request =
-            |index: u32| (CHECK, [mode, &file.0.to_be_bytes(), &index.to_be_bytes()].concat());
+        let with_parts = self.lists_erasure_parts();
+        let request = |index: u32| chunk_request(ChunkPosition { file, index }, with_parts);
         let mut chunks = Vec::new();
         let mut holes = 0;
         for first in (0..known).step_by(MAX_REQUESTS_IN_FLIGHT) {
@@ -288,6 +380,12 @@ impl FileSystemSession<'_> {
         reader.expect_end()?;
         Ok(repaired)
     }
+}
+
+/// Builds the `FUSE_CHECK` request for one chunk.
+fn chunk_request(position: ChunkPosition, with_parts: bool) -> (SessionMessage, Vec<u8>) {
+    let mode: &[u8] = if with_parts { &[1] } else { &[] };
+    (CHECK, [mode, &position.file.0.to_be_bytes(), &position.index.to_be_bytes()].concat())
 }
 
 /// Appends entries for a run of `holes` holes that ends just before the position `end`. A long run

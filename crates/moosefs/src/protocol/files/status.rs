@@ -14,6 +14,8 @@ impl MasterStatus {
     pub const EACCES: Self = Self(4);
     pub const EEXIST: Self = Self(5);
     pub const EINVAL: Self = Self(6);
+    pub const LOCKED: Self = Self(11);
+    pub const CHUNKBUSY: Self = Self(14);
     pub const QUOTA: Self = Self(34);
     pub const NOTADMIN: Self = Self(49);
     pub const CLASSEXISTS: Self = Self(50);
@@ -38,6 +40,7 @@ impl fmt::Display for MasterStatus {
             12 => "no chunkserver has free space",
             13 => "no such chunk",
             14 => "chunk is busy",
+            19 => "the chunk has another version",
             21 => "no space left",
             22 => "input/output error",
             31 => "a path component is not a directory, or the path is invalid",

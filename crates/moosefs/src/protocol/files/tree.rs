@@ -1,6 +1,7 @@
 //! Looks up, lists, creates and snapshots files and directories. The entry point is
 //! [`FileSystemSession::lookup_path`].
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use serde::Serialize;
@@ -121,6 +122,21 @@ pub struct DirectoryEntry {
 
 /// A batch of entries from a tree walk, each with its path relative to the starting directory.
 pub type WalkBatch = Vec<(Vec<u8>, DirectoryEntry)>;
+
+/// The progress of a walk through directory trees. Another session can continue it.
+pub struct TreeWalk {
+    /// The directories that have been found, with their paths.
+    pending: Vec<(Vec<u8>, Inode)>,
+    /// The directories that are listed next, in groups that fit into one batch.
+    planned: VecDeque<Vec<(Vec<u8>, Inode)>>,
+}
+
+impl TreeWalk {
+    /// Starts a walk below `directories`. Each comes with the prefix for the paths of its entries.
+    pub fn new(directories: Vec<(Vec<u8>, Inode)>) -> Self {
+        Self { pending: directories, planned: VecDeque::new() }
+    }
+}
 
 /// The totals of a directory and everything below it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
@@ -367,27 +383,39 @@ impl FileSystemSession<'_> {
         directory: Inode,
         visit: &mut dyn FnMut(&mut Self, WalkBatch) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut pending = vec![(Vec::new(), directory)];
-        while !pending.is_empty() {
-            let current =
-                pending.split_off(pending.len().saturating_sub(DIRECTORIES_PER_WALK_STEP));
-            let inodes: Vec<Inode> = current.iter().map(|(_, inode)| *inode).collect();
-            for range in self.plan_listing_batches(&inodes)? {
-                let lists = self.list_directories(&inodes[range.clone()])?;
-                let mut batch = Vec::new();
-                for ((path, _), list) in current[range].iter().zip(lists) {
-                    for entry in list {
-                        let path = [path.as_slice(), b"/", entry.name.as_slice()].concat();
-                        if entry.attr.kind == InodeKind::Directory {
-                            pending.push((path.clone(), entry.inode));
-                        }
-                        batch.push((path, entry));
-                    }
-                }
-                visit(self, batch)?;
-            }
+        let mut walk = TreeWalk::new(vec![(Vec::new(), directory)]);
+        while let Some(batch) = self.continue_walk(&mut walk)? {
+            visit(self, batch)?;
         }
         Ok(())
+    }
+
+    /// Returns the next entries of a walk, or `None` at its end.
+    pub fn continue_walk(&mut self, walk: &mut TreeWalk) -> Result<Option<WalkBatch>, FilesError> {
+        let inodes_of = |directories: &[(Vec<u8>, Inode)]| {
+            Vec::from_iter(directories.iter().map(|(_, inode)| *inode))
+        };
+
+        if walk.planned.is_empty() && !walk.pending.is_empty() {
+            let first = walk.pending.len().saturating_sub(DIRECTORIES_PER_WALK_STEP);
+            let step = walk.pending.split_off(first);
+            let ranges = self.plan_listing_batches(&inodes_of(&step))?;
+            walk.planned.extend(ranges.into_iter().map(|range| step[range].to_vec()));
+        }
+        let Some(directories) = walk.planned.pop_front() else { return Ok(None) };
+
+        let lists = self.list_directories(&inodes_of(&directories))?;
+        let mut batch = Vec::new();
+        for ((path, _), list) in directories.iter().zip(lists) {
+            for entry in list {
+                let path = [path.as_slice(), b"/", entry.name.as_slice()].concat();
+                if entry.attr.kind == InodeKind::Directory {
+                    walk.pending.push((path.clone(), entry.inode));
+                }
+                batch.push((path, entry));
+            }
+        }
+        Ok(Some(batch))
     }
 
     /// Returns the totals of a directory tree, or those of a single file.
