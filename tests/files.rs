@@ -4,6 +4,7 @@
 //! Needs root, `/dev/fuse`, and what `scripts/setup` puts under `target/moosefs`.
 
 mod adoption;
+mod comparison;
 mod cost;
 mod harness;
 mod mounts;

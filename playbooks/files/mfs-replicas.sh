@@ -1,11 +1,14 @@
 #!/bin/sh
-# Finds, saves and recovers the replicas of unreadable chunks on a chunkserver.
+# Finds, saves, recovers and sets aside replicas on a chunkserver.
 # usage: find DISK...   prints the replicas whose names contain one of the lines on standard input
+#        list DISK...   prints the modification time and the path of the replicas whose ids are on standard input
 #        check FILE     prints the number of data blocks, and then that of wrong checksums unless the file cannot be recovered;
 #                       prints "empty" for a file without data
 #        save FILE      copies a replica to mfsctl-saved on its disk, and prints the path of the copy
 #        recover FILE   makes the checksums match the data
 #        restart UNIT   restarts the chunkserver without the saved replicas whose paths are on standard input
+#        set-aside UNIT restarts the chunkserver, moves the replicas whose paths are on standard input to mfsctl-saved meanwhile,
+#                       and prints their new paths
 #        dismiss LIST UNIT ERROR...
 #                       writes the errors to LIST, unless the kernel or UNIT has logged an I/O error; prints "changed" if they are new
 set -eu
@@ -48,23 +51,44 @@ if [ "$action" = find ]; then
   exit
 fi
 
-if [ "$action" = restart ]; then
+if [ "$action" = list ]; then
+  # The ids come first, and have no underscore. A failed disk or a replica that has just been deleted is left out.
+  { cat; find -H "$@" -mindepth 2 -maxdepth 2 -name 'chunk_*.mfs'; } |
+    awk -F _ 'NF == 1 { wanted[$1]; next } ($(NF - 1)) in wanted' | xargs -r -d '\n' stat -c '%Y %n' -- || :
+  exit
+fi
+
+# Removes a replica if it has been saved. Without its list of chunks, the chunkserver scans the disk.
+remove_if_saved() {
+  as_owner test -e "$1" || return 0
+  copy=$(saved_path "$1") || return
+  ! as_owner test -e "$copy" || as_owner rm -f -- "$disk/.chunkdb" "$1"
+}
+
+# Moves a replica to mfsctl-saved, even if a write has raised its version. No earlier file is replaced.
+set_aside() {
+  for file in "${1%_*}"_*.mfs; do
+    as_owner test -e "$file" || continue
+    copy=$disk/mfsctl-saved/$(date -u +%Y%m%dT%H%M%SZ)-${file##*/}
+    as_owner install -d -m 0700 -- "${copy%/*}" && as_owner rm -f -- "$disk/.chunkdb" &&
+      as_owner mv -T --backup=numbered -- "$file" "$copy" && flush "$copy" || return
+    echo "$copy" || :
+  done
+}
+
+if [ "$action" = restart ] || [ "$action" = set-aside ]; then
   replicas=$(cat)
   [ -n "$replicas" ] || exec systemctl restart "$1"
 
   # The chunkserver must start again, even if the connection is lost or a file cannot be removed.
   trap '' HUP PIPE
-  systemctl stop "$1"
+  systemctl stop "$1" >&2
   status=0
   printf '%s\n' "$replicas" | while IFS= read -r replica; do
     disk=${replica%/*/*}
-    as_owner test -e "$replica" || continue
-    copy=$(saved_path "$replica") || exit
-
-    # Without its list of chunks, the chunkserver scans the disk.
-    ! as_owner test -e "$copy" || as_owner rm -f -- "$disk/.chunkdb" "$replica" || exit
+    if [ "$action" = restart ]; then remove_if_saved "$replica"; else set_aside "$replica"; fi || exit
   done || status=$?
-  systemctl start "$1"
+  systemctl start "$1" >&2
   exit $status
 fi
 

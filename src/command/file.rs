@@ -1,9 +1,16 @@
 //! `mfsctl file` and `mfsctl dir`: show what the master knows about files and directories, find
-//! missing chunks, and repair files. The entry points are [`run_file`] and [`run_dir`].
+//! missing chunks and differing replicas, and repair files. The entry points are [`run_file`] and
+//! [`run_dir`].
 
 mod check;
+mod check_compare;
 mod chunk_loop;
+mod chunk_users;
+mod compare;
+mod differences;
 mod disk_errors;
+mod keep;
+mod keep_plan;
 mod repair;
 mod repair_plan;
 mod repair_preflight;
@@ -27,6 +34,7 @@ use crate::workflow::files::{self, error_with_path};
 ///   mfsctl file info /business1/db/data.ibd
 ///   mfsctl file check
 ///   mfsctl file check /business1
+///   mfsctl file check --compare
 ///   mfsctl file repair /business1/db/data.ibd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -91,7 +99,11 @@ enum DirCommand {
 pub fn run_file(context: &CommandContext, args: &FileArgs) -> Result<()> {
     match &args.command {
         FileCommand::Info { paths } => run_file_info(context, paths),
+        FileCommand::Check(args) if args.compare => check_compare::run_comparison(context, args),
         FileCommand::Check(args) => check::run_file_check(context, args),
+        FileCommand::Repair(args) if !args.keep.is_empty() => {
+            keep::run_repair_with_keep(context, args)
+        }
         FileCommand::Repair(args) => repair::run_file_repair(context, args),
     }
 }

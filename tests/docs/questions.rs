@@ -25,6 +25,7 @@ const QUESTIONS: &[(&str, &str, &str)] = &[
         "exports",
         "password: !file secrets/all",
     ),
+    ("Two clients read different contents. Why?", "replicas differ", "mfsctl file check --compare"),
     ("How do I add two chunkservers?", "add chunkserver", "mfsctl node add node9"),
     (
         "A disk of a chunkserver is failing. What do I do?",

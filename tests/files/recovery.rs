@@ -3,7 +3,7 @@
 use super::harness::{MooseFsSandbox, holds_eventually};
 
 /// Shell functions for these tests. Each node's `systemctl` controls that node's chunkserver.
-const PREAMBLE: &str = r#"cd ..
+pub const PREAMBLE: &str = r#"cd ..
 chunkserver() { for server in $2; do mfschunkserver -c $PWD/mfschunkserver$server.cfg $1; done; }
 mount -t tmpfs tmpfs /usr/local/sbin; ln -s "$(command -v mfschunktool)" "$(command -v mfschunkserver)" /usr/local/sbin
 echo '#!/bin/sh

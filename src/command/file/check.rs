@@ -17,7 +17,7 @@ use crate::report::{self, format};
 use crate::workflow::files::{self, json_with_paths};
 use crate::workflow::operation::Operation;
 
-/// List the files that have missing chunks
+/// List the files that have missing chunks or differing replicas
 ///
 /// Changes nothing. Without a path, shows the master's own list, which dates from
 /// its last check of all files (an hour ago, or several in a large cluster). With
@@ -25,12 +25,18 @@ use crate::workflow::operation::Operation;
 ///
 /// Chunks on an offline chunkserver are missing but not lost: bring it back first.
 ///
-/// Exit status: 0 all can be read, 1 some cannot, or the master could not be
-/// reached, 2 wrong path, 3 no export allows it, 130 interrupted.
+/// --compare also compares the checksums of all replicas, without reading their
+/// data. It lists the files whose replicas differ, with each replica's node and
+/// time. Without a path, it checks the whole file system.
+///
+/// Exit status: 0 all can be read, 1 some cannot, replicas differ, or the master
+/// could not be reached, 2 wrong path, 3 no export allows it, 4 not all replicas
+/// were compared, 130 interrupted.
 ///
 /// Examples:
 ///   mfsctl file check
 ///   mfsctl file check /business1 /business2
+///   mfsctl file check --compare
 ///   mfsctl file check / --format json | jq -r '.files[].path'
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -38,6 +44,9 @@ pub struct FileCheckArgs {
     /// Files and directories; default: the master's list
     #[arg(value_name = "PATH")]
     pub paths: Vec<OsString>,
+    /// Also find the files whose replicas differ
+    #[arg(long)]
+    pub compare: bool,
 }
 
 const RESTORE_CHUNKSERVERS_HINT: &str = "`mfsctl status` shows which chunkservers are offline: \
@@ -147,14 +156,17 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
         return Ok(());
     }
 
-    Err(Error::failed(
-        format_count(format::format_number(damaged.len() as u64), "file has") + " missing chunks",
-    )
-    .hint(RESTORE_CHUNKSERVERS_HINT)
-    .hint(
+    Err(missing_chunks_error(damaged.len()))
+}
+
+/// Returns the error for `file_count` files with missing chunks.
+pub fn missing_chunks_error(file_count: usize) -> Error {
+    let message =
+        format_count(format::format_number(file_count as u64), "file has") + " missing chunks";
+    Error::failed(message).hint(RESTORE_CHUNKSERVERS_HINT).hint(
         "`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` recovers \
          damaged chunks, and discards lost ones",
-    ))
+    )
 }
 
 /// Queries the chunk counts of the files in `batch`, adds them to `sum`, and appends the files with

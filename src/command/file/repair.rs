@@ -30,7 +30,7 @@ use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
 
 /// Maximum wait until a restarted chunkserver offers its recovered replicas.
-const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1800);
+pub const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Maximum wait for locked chunks. The master keeps a chunk locked for two minutes after a write; a
 /// repair skips it and reports it as unchanged.
@@ -56,8 +56,13 @@ const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 /// Run `mfsctl snapshot create PATH` first to keep zeroed chunks recoverable: if
 /// the failed disk or chunkserver returns, the snapshot becomes readable again.
 ///
-/// Exit status: 0 repaired, or nothing is missing, 1 failed, 2 wrong path, 3
-/// refused and nothing changed, 4 some chunks are still missing, 5 locked, 130
+/// With --keep, it instead repairs files whose replicas differ, which `mfsctl file
+/// check --compare` lists. The replica on that node is kept. Those that differ from
+/// it are moved to mfsctl-saved on their disks, which restarts their chunkservers
+/// one at a time. The master then replaces them.
+///
+/// Exit status: 0 repaired, or nothing to repair, 1 failed, 2 wrong path, 3
+/// refused and nothing changed, 4 some chunks are not repaired, 5 locked, 130
 /// interrupted.
 ///
 /// Examples:
@@ -65,6 +70,7 @@ const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 ///   mfsctl file repair /business1/a /business1/b --dry-run
 ///   mfsctl file repair --all
 ///   mfsctl file repair /business1/a --without node5
+///   mfsctl file repair /business1/a --keep node3
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct FileRepairArgs {
@@ -72,9 +78,13 @@ pub struct FileRepairArgs {
     #[arg(required_unless_present = "all", value_name = "PATH")]
     pub paths: Vec<OsString>,
     /// Repair every file that has a missing chunk, deleted ones too, and dismiss the disk errors
-    /// that a power cut has caused
+    /// that a power cut has caused; with --keep, every file whose replicas differ
     #[arg(long, conflicts_with = "paths")]
     pub all: bool,
+    /// Of replicas that differ, keep the one on this chunkserver (may be repeated: the first that
+    /// has a replica counts)
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["older", "zeros"])]
+    pub keep: Vec<String>,
     /// A permanently failed node or disk: node5, node5:/mnt/mfs2 (may be repeated)
     #[arg(long, value_name = "NODE[:DISK]")]
     pub without: Vec<String>,
@@ -128,7 +138,10 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     let damaged = find_lasting_damage(&mut operation, args, &targets, &unknown_servers)?;
     if damaged.is_empty() {
         context.record_nothing_to_do();
-        report::print_message("nothing is missing: every chunk has a readable replica");
+        report::print_message(
+            "nothing is missing: every chunk has a readable replica; for replicas that differ, add \
+             --keep NODE",
+        );
         if context.is_json() {
             report::print_json(&json!({ "cluster": cluster.name, "files": [] }));
         }
@@ -333,7 +346,7 @@ fn repair_as_planned(
     files.repair_file(target.inode).map_err(|error| error_with_path(&target.path, error))
 }
 
-fn changed_meanwhile_error() -> Error {
+pub fn changed_meanwhile_error() -> Error {
     Error::new(ErrorKind::Incomplete, "the state of the chunks has changed during the repair")
         .hint("run the same command again")
 }

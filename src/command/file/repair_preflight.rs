@@ -5,12 +5,13 @@ use std::net::Ipv4Addr;
 use moosefs::protocol::files::FileSystemSession;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::files::access::RequiredAccess;
 use crate::health::repair::{
     describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers,
 };
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::workflow::daemons;
 use crate::workflow::operation::Operation;
+use crate::workflow::{daemons, files};
 
 /// Whether a repair has given up any chunk yet.
 #[derive(Clone, Copy)]
@@ -44,6 +45,27 @@ pub fn check_disks_available(
     dead: &[String],
     progress: RepairProgress,
 ) -> Result<()> {
+    refuse_if_chunks_may_return(&find_unavailable_disks(operation, unknown_servers, dead), progress)
+}
+
+/// Describes each chunkserver and disk that may hold chunks that the master cannot see, except those
+/// in `dead`.
+pub fn find_unavailable_storage(operation: &mut Operation, dead: &[String]) -> Result<Vec<String>> {
+    let master_report = files::with_operation_session(operation, RequiredAccess::Read, |files| {
+        Ok(files.query_master_report()?)
+    })?;
+    let mut reasons = reasons_chunks_may_return(operation.cluster, &master_report, dead);
+
+    let unknown_servers = unlisted_chunkservers(operation.cluster, &master_report);
+    reasons.extend(find_unavailable_disks(operation, &unknown_servers, dead));
+    Ok(reasons)
+}
+
+fn find_unavailable_disks(
+    operation: &mut Operation,
+    unknown_servers: &[(Ipv4Addr, u16)],
+    dead: &[String],
+) -> Vec<String> {
     let mut servers = operation.cluster.names_with_role(NodeRole::Chunkserver);
     servers.retain(|name| !dead.contains(name));
     let mut disk_reports = operation.fleet.query_hosts(&servers, daemons::query_chunkserver_disks);
@@ -59,10 +81,7 @@ pub fn check_disks_available(
         );
     }
 
-    refuse_if_chunks_may_return(
-        &describe_unavailable_disks(operation.cluster, &disk_reports, dead),
-        progress,
-    )
+    describe_unavailable_disks(operation.cluster, &disk_reports, dead)
 }
 
 /// Turns the `reasons` why chunks may be missing only temporarily into a refusal. Succeeds if there
@@ -79,8 +98,12 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
             format!("stopped before the repair was complete: {reason}"),
         ),
     };
+    Err(with_availability_hints(error))
+}
 
-    Err(error
+/// Adds what to do about unavailable chunkservers and disks.
+pub fn with_availability_hints(error: Error) -> Error {
+    error
         .hint(
             "bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl \
              maintenance off NODE`)",
@@ -88,5 +111,5 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
         .hint(
             "if a chunkserver or disk has failed permanently, add --without NODE, or --without \
              NODE:DISK",
-        ))
+        )
 }

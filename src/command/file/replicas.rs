@@ -1,16 +1,17 @@
-//! The damaged and outdated replicas of unreadable chunks on the chunkservers' disks. The entry
-//! point is [`RemainingReplicas::find`].
+//! Finds, saves, recovers and sets aside the files of replicas on the chunkservers' disks. Start with
+//! [`RemainingReplicas::find`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
+use moosefs::protocol::BLOCK_SIZE;
 use moosefs::protocol::files::ChunkCopies;
-use remote::CommandRequest;
+use remote::{CommandRequest, Transport};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::layout::chunkserver::Chunkserver;
-use crate::inventory::model::Node;
+use crate::inventory::model::{Cluster, Node};
 use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::workflow::operation::Operation;
@@ -20,9 +21,6 @@ const SCRIPT: &str = include_str!("../../../playbooks/files/mfs-replicas.sh");
 const TIMEOUT: Duration = Duration::from_secs(3600);
 /// The name of an erasure-coded part has the part's number in the highest byte of the chunk's id.
 const CHUNK_ID_MASK: u64 = u64::MAX >> 8;
-
-/// The size of the blocks in a chunk file, each of which has a checksum.
-const BLOCK_BYTES: u64 = 64 << 10;
 
 /// A chunk file on a chunkserver.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,7 +57,7 @@ impl ReplicaFile {
         let place = format!("version {} on {}", self.version, self.node);
         let Some(blocks) = self.blocks else { return format!("{place}, an erasure-coded part") };
 
-        let length = format::format_bytes(u64::from(blocks) * BLOCK_BYTES);
+        let length = format::format_bytes(u64::from(blocks) * BLOCK_SIZE);
         let condition = match self.wrong_checksums {
             Some(0) => "intact".to_owned(),
             Some(count) => format_count(count, "wrong checksum"),
@@ -98,17 +96,9 @@ impl RemainingReplicas {
         let cluster = operation.cluster;
         let mut found = Self::default();
         for (endpoint, chunks) in chunks_by_server {
-            let mut servers =
-                cluster.node_at(*endpoint.ip()).into_iter().flat_map(Node::chunkservers);
-            let server = servers.find(|server| {
-                server.port() == endpoint.port() || server.node.instances.is_empty()
+            let searched = chunkserver_at(cluster, endpoint).and_then(|server| {
+                found.search_chunkserver(operation, server, endpoint, &chunks, dead)
             });
-            let searched = match server {
-                Some(server) => {
-                    found.search_chunkserver(operation, server, endpoint, &chunks, dead)
-                }
-                None => Err(format!("the chunkserver {endpoint} is not in the inventory")),
-            };
             found.failures.extend(searched.err());
         }
         found
@@ -216,6 +206,37 @@ pub fn recover_on_node(
     Ok(())
 }
 
+/// Moves the replicas at `paths` to `mfsctl-saved` on their disks, while `server` is stopped. Returns
+/// their new paths.
+pub fn set_aside_on_node(
+    operation: &mut Operation,
+    server: Chunkserver,
+    paths: &[&str],
+) -> NodeResult<Vec<String>> {
+    let lines: String = paths.iter().map(|path| format!("{path}\n")).collect();
+    let request = CommandRequest {
+        stdin: lines.into_bytes(),
+        ..script_request(["set-aside", &server.unit()])
+    };
+
+    let output = run_on_node(operation, &server.node.name, request)?;
+    Ok(output.lines().map(str::to_owned).collect())
+}
+
+/// Returns whether the data of the replica at `path` matches its checksums.
+pub fn is_intact(operation: &mut Operation, node: &str, path: &str) -> NodeResult<bool> {
+    let output = run_on_node(operation, node, script_request(["check", path]))?;
+    Ok(output.lines().nth(1) == Some("0"))
+}
+
+/// Returns the chunkserver that the master lists as `endpoint`.
+pub fn chunkserver_at(cluster: &Cluster, endpoint: SocketAddrV4) -> NodeResult<Chunkserver<'_>> {
+    let mut servers = cluster.node_at(*endpoint.ip()).into_iter().flat_map(Node::chunkservers);
+    servers
+        .find(|server| server.port() == endpoint.port() || server.node.instances.is_empty())
+        .ok_or_else(|| format!("the chunkserver {endpoint} is not in the inventory"))
+}
+
 type NodeResult<T> = std::result::Result<T, String>;
 
 pub fn script_request<'a>(arguments: impl IntoIterator<Item = &'a str>) -> CommandRequest {
@@ -231,11 +252,17 @@ pub fn run_on_node(
     if operation.interrupt.is_requested() {
         return Err("stopped by the operator".to_owned());
     }
-    let request = request.with_timeout(TIMEOUT);
-    let output = operation.fleet.with_connection(node, |transport| {
-        transport.run(&request).map_err(|error| error.to_string())
-    })?;
+    operation.fleet.with_connection(node, |transport| run_request(transport, node, request.clone()))
+}
 
+/// Runs a command like [`run_on_node`], on the connection to `node`.
+pub fn run_request(
+    transport: &mut dyn Transport,
+    node: &str,
+    request: CommandRequest,
+) -> NodeResult<String> {
+    let output =
+        transport.run(&request.with_timeout(TIMEOUT)).map_err(|error| error.to_string())?;
     if !output.success() {
         return Err(format!(
             "{node}: {}",
@@ -248,7 +275,7 @@ pub fn run_on_node(
 }
 
 /// Parses a path that ends with `chunk_ID_VERSION.mfs`.
-fn parse_id_and_version(path: &str) -> Option<(u64, u32)> {
+pub fn parse_id_and_version(path: &str) -> Option<(u64, u32)> {
     let mut fields = path.strip_suffix(".mfs")?.rsplit('_');
     let version = u32::from_str_radix(fields.next()?, 16).ok()?;
     let id = u64::from_str_radix(fields.next()?, 16).ok()?;

@@ -108,6 +108,42 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "seq 30000 | cmp - /mnt/mfs/stale");
         w.sh("cs", "[ $(stat -c %U /mnt/mfs1/mfsctl-saved/*) = mfs ]");
     }),
+    ("a_replica_that_has_lost_a_write_is_set_aside", |w| {
+        w.edit_inventory("roles: [client]}", "roles: [client, chunkserver], disks: [/srv/mfs]}");
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+        w.wait_until(
+            "cl",
+            "cd /mnt/mfs && rm -f lost && echo before-the-cut >lost && sync lost && mfsfileinfo lost \
+             | grep 'copy 2'",
+            120,
+        );
+
+        let replica = |text: &str| format!("$(grep -l {text} /mnt/mfs1/??/chunk_*)");
+        let before = replica("before-the-cut");
+        w.wait_until("cs", &format!("mfschunktool {before} && cp {before} /root/replica"), 60);
+        w.sh("cl", "echo behind-the-cut | dd of=/mnt/mfs/lost conv=notrunc,fsync status=none");
+        w.sh(
+            "cs",
+            &format!(
+                "systemctl stop moosefs-chunkserver && cat /root/replica >{} && systemctl start \
+                 moosefs-chunkserver",
+                replica("behind-the-cut")
+            ),
+        );
+        let has_both_replicas = "[ $(mfsfileinfo /mnt/mfs/lost | grep -cw VALID) = 2 ]";
+        w.wait_until("cl", has_both_replicas, 120);
+        wait_until_finding_is_gone(w, "chunks-counting", 300);
+
+        w.mfsctl(&["file", "check", "--compare"], 120)
+            .assert_exit(1)
+            .assert_output(&["/lost:", "cs, modified"]);
+        w.mfsctl(&["file", "repair", "/lost", "--keep", "cl", "--yes"], 600).assert_exit(0);
+
+        w.wait_until("cl", has_both_replicas, 900);
+        w.sh("cs", "grep behind-the-cut /mnt/mfs1/??/chunk_*");
+        w.sh("cs", "[ $(stat -c %U $(grep -l before-the-cut /mnt/mfs1/mfsctl-saved/*)) = mfs ]");
+        w.mfsctl(&["file", "check", "--compare"], 120).assert_exit(0);
+    }),
 ];
 
 /// Asserts that an mfsctl command makes a shell condition true in the client's mount.
