@@ -4,6 +4,7 @@
 //! The tests are the master and the clients. A power cut shuts a real file system down, which drops
 //! whatever was not flushed.
 
+#[allow(clippy::print_stdout, reason = "a failed test shows its release and its logs")]
 mod cluster;
 mod faults;
 mod launch;

@@ -19,8 +19,8 @@ const MALLOC_ALIGNMENT: usize = 16;
 unsafe extern "C" {
     pub safe fn pthread_self() -> usize;
     safe fn usleep(microseconds: c_uint) -> c_int;
-    fn free(memory: *mut u8);
-    fn malloc(size: usize) -> *mut u8;
+    fn free(memory: *mut c_void);
+    fn malloc(size: usize) -> *mut c_void;
     fn pthread_attr_init(attributes: *mut Opaque) -> c_int;
     fn pthread_attr_setstacksize(attributes: *mut Opaque, size: usize) -> c_int;
     fn pthread_create(
@@ -43,17 +43,16 @@ static ALLOCATOR: MallocAllocator = MallocAllocator;
 // SAFETY: `malloc` returns null or unused memory of the size, and a greater alignment is refused.
 unsafe impl GlobalAlloc for MallocAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: `malloc` accepts any size.
-        if layout.align() <= MALLOC_ALIGNMENT {
-            unsafe { malloc(layout.size()) }
-        } else {
-            null_mut()
+        if layout.align() > MALLOC_ALIGNMENT {
+            return null_mut();
         }
+        // SAFETY: `malloc` accepts any size.
+        unsafe { malloc(layout.size()) }.cast()
     }
 
     unsafe fn dealloc(&self, memory: *mut u8, _: Layout) {
         // SAFETY: The caller has the memory from `alloc`.
-        unsafe { free(memory) }
+        unsafe { free(memory.cast()) }
     }
 }
 
