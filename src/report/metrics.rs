@@ -754,7 +754,11 @@ mod tests {
                 assert!(families.insert(family.to_owned()), "{family} stands twice");
                 assert!(rest.ends_with('.'), "{line}");
             } else if let Some(rest) = line.strip_prefix("# TYPE ") {
-                assert_eq!(rest, format!("{family} gauge"));
+                let is_counter = family.starts_with("mfs_chunkserver_flush");
+                assert_eq!(
+                    rest,
+                    format!("{family} {}", if is_counter { "counter" } else { "gauge" })
+                );
             } else {
                 let (labelled, value) = line.rsplit_once(' ').unwrap();
                 let (name, labels) = labelled.split_once('{').unwrap();
