@@ -33,6 +33,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("chunkserver-older", "needs packages of two versions; group rolling-upgrade runs it"),
     ("old-process", "needs packages of two versions"),
     ("disk-damaged", "no disk of the lab fails"),
+    ("flush-errors", "no disk of the lab fails"),
     (
         "chunks-missing",
         "its command can outlast the timeout of a remedy, so the site power cuts run it themselves",

@@ -9,7 +9,7 @@ use crate::monitoring::doctor::{
     active_master, assert_all_commands_report, finding_ids, standby_master, wait_for_finding,
     wait_until_only_findings,
 };
-use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, during_slow_resync};
+use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy, during_slow_resync};
 
 /// The findings that this small cluster always has, because it has only two witnesses and exports
 /// for everybody.
@@ -37,6 +37,15 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_only_findings(w, PERMANENT_FINDINGS);
         w.mfsctl(&["status", "--check"], 120).assert_output(&["MFS"]);
         w.mfsctl(&["status"], 120).assert_exit(0).assert_output(&["seeing: healthy"]);
+    }),
+    ("a_chunkserver_runs_without_durable_writes", |w| {
+        let restart_without_library = "sed -i /chunk-commit/d \
+            /etc/systemd/system/moosefs-chunkserver.service.d/mfsctl.conf && systemctl \
+            daemon-reload && systemctl restart moosefs-chunkserver";
+        assert_eq!(w.try_sh("cs1", restart_without_library, 120).0, 0);
+
+        apply_remedy(w, "sync-writes-off");
+        wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
     ("the_standby_resynchronises", |w| {
         during_slow_resync(w, |_| {
