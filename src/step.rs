@@ -13,6 +13,7 @@ mod failure_detection;
 pub mod ha_agent;
 pub mod lifecycle;
 pub mod moosefs;
+pub mod node_program;
 pub mod os;
 pub mod rollback;
 pub mod storage;
@@ -324,7 +325,7 @@ pub fn plan_step(step: &StepDefinition, view: &StepView) -> StepOutcome {
 /// and of which mfsctl has no build for this node. The problem then shows in the plan and not in
 /// the middle of a run.
 fn require_node_program(outcome: StepOutcome, view: &StepView) -> StepOutcome {
-    use ha_agent::installation::node_program::{is_installed, require_embedded_binary};
+    use node_program::{is_installed, require_embedded_binary};
     let calls = outcome.actions().iter().any(HostAction::calls_node_program);
     let needs_upload =
         calls && !view.facts.node_program.architecture.is_empty() && !is_installed(view);

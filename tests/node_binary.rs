@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use mfsctl::step::ha_agent::installation;
+use mfsctl::step::node_program;
 
 /// Returns the path of the embedded node program, which the first call writes to cargo's temporary
 /// directory.
@@ -16,7 +16,7 @@ pub fn program_path() -> &'static Path {
         let new = path.with_extension(std::process::id().to_string());
         fs::write(
             &new,
-            installation::node_program::embedded_binary(std::env::consts::ARCH)
+            node_program::embedded_binary(std::env::consts::ARCH)
                 .expect("mfsctl was built without it"),
         )
         .unwrap();

@@ -18,14 +18,14 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::ha_agent::installation::{
-    GENERATION_LINE, HA_WRAPPER_SCRIPT, WITNESS_WRAPPER_SCRIPT, node_program, old_vip,
-    script_generation,
+    GENERATION_LINE, HA_WRAPPER_SCRIPT, WITNESS_WRAPPER_SCRIPT, old_vip, script_generation,
 };
 use crate::step::lifecycle::doctor::{
     running_but_disabled_units, units_needing_daemon_reload, world_readable_secret_files,
 };
 use crate::step::moosefs::chunk_disk::{parse_hdd_line_path, unmounted_disks};
 use crate::step::moosefs::daemon_config::read_setting;
+use crate::step::node_program;
 
 /// The state of a node's own files, units and packages. Lists are empty and options are `None` if
 /// the node does not have the role that they belong to.

@@ -7,13 +7,12 @@ use moosefs::metadata::sha256_hex;
 pub use crate::fact::node_program::{VERSION, embedded_binary};
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::model::NodeRole;
-use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepRefusal, StepView};
 
 /// Installs standard input as the program `$1`, after checking that its checksum is `$2` and that
 /// it runs and reports the version `$3`.
 const INSTALL_SCRIPT: &str = concat!(
-    include_str!("../../../../playbooks/files/replace.sh"),
+    include_str!("../../playbooks/files/replace.sh"),
     r#"
 umask 022
 mkdir -p -- "${1%/*}" && prepare "$1" && cat >"$draft" || exit
@@ -52,7 +51,7 @@ pub fn ensure_node_program(view: &StepView) -> Result<Option<HostAction>, StepRe
         return Ok(None);
     }
     let program = require_embedded_binary(view)?;
-    let install = script_command(INSTALL_SCRIPT, &[HA_PROGRAM, &sha256_hex(program), VERSION]);
+    let install = ["sh", "-c", INSTALL_SCRIPT, "mfsctl", HA_PROGRAM, &sha256_hex(program), VERSION];
     let verb = if view.facts.node_program.version.is_none() { "write" } else { "change" };
     Ok(Some(
         HostAction::run(format!("{verb} {HA_PROGRAM}"), install)

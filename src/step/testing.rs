@@ -23,7 +23,7 @@ use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::model::{Cluster, Node};
 use crate::inventory::{layout, parse_inventory_text};
-use crate::step::ha_agent::installation::node_program;
+use crate::step::node_program;
 use crate::step::storage::{disk, drbd};
 use crate::step::{
     ActionKind, ClusterState, GuardFailurePolicy, HostAction, RunOptions, StepOutcome, StepRefusal,

@@ -21,9 +21,8 @@ use crate::fact::chunk_commit::ChunkCommitState;
 use crate::health::ok_to_stop::{StopAssessment, StopSafety};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::{HostPlan, PlanScope};
-use crate::step::moosefs::chunk_commit::{
-    chunkservers_to_restart, trial_action, unit_loads_library,
-};
+use crate::step::moosefs::chunk_commit::{chunkservers_to_restart, trial_action};
+use crate::step::moosefs::chunkserver::unit_loads_library;
 use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 
 /// The stage of `provision` with the restarts, and with the cleanup that follows them.

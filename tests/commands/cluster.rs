@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use mfsctl::inventory::layout::high_availability::HA_PROGRAM;
-use mfsctl::step::ha_agent::installation::node_program;
+use mfsctl::step::node_program;
 use remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
 use remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, shell};
 

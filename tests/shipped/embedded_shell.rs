@@ -21,6 +21,7 @@ const NOT_SHELL: &[(&str, &str)] = &[
     ("$nrconf{override_rc}", "Perl, for needrestart"),
     ("/$basearch/", "a repository file of yum"),
     ("clear it yourself on the active master", "advice for the operator"),
+    ("ExecStartPre=+", "a line of a systemd unit"),
 ];
 
 /// Where a check is disabled.

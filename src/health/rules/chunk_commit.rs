@@ -1,7 +1,7 @@
 //! The health rule for durable writes. The entry point is [`check_chunk_commit`].
 
 use crate::fact::chunk_commit::{ChunkCommitActivity, ChunkCommitState};
-use crate::health::catalogue::moosefs::{DISK_RECOVERING, FLUSH_ERRORS, SYNC_WRITES_OFF};
+use crate::health::catalogue::moosefs;
 use crate::health::{ChunkserverView, ClusterReport, Findings};
 use crate::plural::format_count;
 
@@ -28,7 +28,7 @@ pub fn check_chunk_commit(report: &ClusterReport, findings: &mut Findings) {
         };
 
         if report.wants_sync_writes() {
-            findings.add(&SYNC_WRITES_OFF, &server.node.name, message, EXPECTED);
+            findings.add(&moosefs::SYNC_WRITES_OFF, &server.node.name, message, EXPECTED);
         }
     }
 }
@@ -45,7 +45,7 @@ fn check_activity(
     if activity.flush_errors > 0 {
         let errors = format_count(activity.flush_errors, "flush error");
         let message = format!("the {noun} has had {errors} since its start");
-        findings.add(&FLUSH_ERRORS, node, message, "no failed flush");
+        findings.add(&moosefs::FLUSH_ERRORS, node, message, "no failed flush");
     } else {
         findings.add_ok(node, format!("the {noun} has durable writes"), EXPECTED);
     }
@@ -56,7 +56,7 @@ fn check_activity(
         if report.master_report().is_none() {
             message += ", and waits for the master";
         }
-        findings.add(&DISK_RECOVERING, node, message, "no recovery");
+        findings.add(&moosefs::DISK_RECOVERING, node, message, "no recovery");
     }
 }
 

@@ -11,8 +11,8 @@ use crate::inventory::secret::Secret;
 use crate::plural::format_count;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
-use crate::step::ha_agent::installation::node_program;
 use crate::step::moosefs::daemon;
+use crate::step::node_program;
 use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 pub const STEPS: &[StepDefinition] = &[StepDefinition {

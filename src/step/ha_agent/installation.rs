@@ -3,7 +3,6 @@
 
 mod config_trial;
 mod keepalived;
-pub mod node_program;
 pub mod old_vip;
 mod serving;
 mod settings;
@@ -25,7 +24,7 @@ use crate::inventory::secret::Secret;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::moosefs::daemon;
-use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, node_program};
 
 pub const STEPS: &[StepDefinition] = &[
     StepDefinition {

@@ -13,9 +13,9 @@ use crate::inventory::model::{Node, NodeRole};
 use crate::inventory::secret::Secret;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
-use crate::step::ha_agent::installation::node_program;
 use crate::step::moosefs::daemon;
 use crate::step::moosefs::departure::{DepartureStage, recorded_departures};
+use crate::step::node_program;
 use crate::step::{
     ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of,
 };

@@ -2,12 +2,14 @@
 //! point is [`STEPS`].
 
 mod files;
+mod library;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(in crate::step) use self::files::hdd_cfg_file;
 use self::files::{plan_chunkserver_config, render_chunkserver_cfg};
+pub use self::library::unit_loads_library;
 use crate::fact::capability;
 use crate::fact::ha_agent::master_client_port;
 use crate::fact::{HostFacts, node_program};

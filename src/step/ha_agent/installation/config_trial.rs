@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use super::node_program;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::{Durability, GroupCommitMode};
 use crate::step::config::file::assigned_value;
 use crate::step::moosefs::{exports::plan_exports, master};
+use crate::step::node_program;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
 /// Runs the trial. Exit status 3 means that no trial is possible, which counts as success.

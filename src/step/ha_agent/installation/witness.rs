@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::voters::voting_witnesses;
 use super::{
-    WITNESS_WRAPPER_SCRIPT, annotate_downgrades, node_program, settings, witness_port,
-    witness_secret, witness_state,
+    WITNESS_WRAPPER_SCRIPT, annotate_downgrades, settings, witness_port, witness_secret,
+    witness_state,
 };
 use crate::fact::HostFacts;
 use crate::inventory::layout::high_availability as ha_layout;
@@ -17,7 +17,7 @@ use crate::plural::format_count;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::moosefs::{daemon, departure};
-use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
+use crate::step::{HostAction, StepOutcome, StepRefusal, StepView, node_program};
 
 const CONFIG_TEMPLATE: &str = include_str!("../../../../playbooks/files/mfs-witness.conf");
 const SOCKET_TEMPLATE: &str = include_str!("../../../../playbooks/files/mfs-witness.socket");

@@ -17,8 +17,8 @@ use crate::inventory::layout::{
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
 use crate::plural::format_count;
-use crate::step::moosefs::chunk_commit::unit_loads_library;
 use crate::step::moosefs::chunk_mounts;
+use crate::step::moosefs::chunkserver::unit_loads_library;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepView};
 

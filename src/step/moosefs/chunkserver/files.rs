@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use serde_json::json;
 
+use super::library;
 use crate::fact::capability::{self, ExternalProgram};
 use crate::inventory::disk_line::is_relative_limit;
 use crate::inventory::layout::chunkserver::Chunkserver;
@@ -16,7 +17,7 @@ use crate::step::config::fstab::is_same_mount_point;
 use crate::step::config::template;
 use crate::step::moosefs::daemon::{self, mount_unit_name};
 use crate::step::moosefs::daemon_config::{self, MooseFsDaemon};
-use crate::step::moosefs::{auth_code, chunk_commit, chunk_mounts, departure};
+use crate::step::moosefs::{auth_code, chunk_mounts, departure};
 use crate::step::storage::filesystem::chunk_fstab_entries;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
@@ -227,7 +228,7 @@ fn render_unit_file(view: &StepView, server: Chunkserver) -> Result<ManagedFile,
         "config": files.config(),
         "mounts": mounts,
         "protect": protect,
-        "library": chunk_commit::unit_settings(view, server),
+        "library": library::unit_settings(view, server),
         "short": has_short_stop_timeout,
         "unsynced": needs_reload_for_fsync,
     });
