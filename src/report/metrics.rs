@@ -754,7 +754,7 @@ mod tests {
                 assert!(families.insert(family.to_owned()), "{family} stands twice");
                 assert!(rest.ends_with('.'), "{line}");
             } else if let Some(rest) = line.strip_prefix("# TYPE ") {
-                let is_counter = family.starts_with("mfs_chunkserver_flush");
+                let is_counter = family.contains("_chunkserver_flush");
                 assert_eq!(
                     rest,
                     format!("{family} {}", if is_counter { "counter" } else { "gauge" })
@@ -823,7 +823,9 @@ mod tests {
         assert_eq!(
             text.lines()
                 .filter(|line| line.starts_with("mfs_group_commit")
-                    || (line.contains("_flush") && !line.starts_with('#')))
+                    || (line.contains("_flush")
+                        && !line.contains("chunkserver")
+                        && !line.starts_with('#')))
                 .collect::<Vec<_>>(),
             [
                 r#"mfs_group_commit{cluster="reference",node="node1"} 1"#,
