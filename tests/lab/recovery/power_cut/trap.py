@@ -68,6 +68,9 @@ test = socket.create_connection((host, int(port)))
 test.recv(1)
 
 # The machine has one CPU, so the chunkserver makes no progress while this process handles an event.
+# On Debian 13, only the root cgroup has a budget for real-time processes.
+with open("/sys/fs/cgroup/cgroup.procs", "w") as root_cgroup:
+    root_cgroup.write(str(os.getpid()))
 os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(50))
 stopped = stop_chunkserver()
 
