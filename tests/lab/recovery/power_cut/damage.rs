@@ -1,7 +1,6 @@
 //! Tests that damage is noticed: by MooseFS after a power cut, and by the judge with
 //! `sync_writes: no`. See [`SCENARIOS`].
 
-use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use super::fault::{Moment, PowerCut, Scope};
 use super::judge::{ProblemKind, Reading, parse_readings, read_replicas};
 use super::placement::{Chunk, locate_chunks, wait_until_victim_serves};
 use super::writers::{IDLE, Writers, create_old_files};
-use super::{CHUNKSERVERS, CLIENT, DISK, PINNED_CLASS, TIMEOUT_SECS, VICTIM, cut_power_and_judge};
+use super::{CLIENT, DISK, PINNED_CLASS, TIMEOUT_SECS, VICTIM, cut_power_and_judge};
 use crate::LabScenario;
 use crate::harness::LabWorld;
 use crate::monitoring::remedies::apply_remedy;
@@ -78,22 +77,24 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
+/// Asserts that the judge reports a loss within five cuts, as many as the other groups survive.
+/// mfschunkserver flushes a chunk half a second after its last write, so one cut may lose nothing.
 fn assert_judge_reports_loss(w: &LabWorld, scope: Scope) {
-    let mut ledger = create_old_files(w);
-    // Only the writers' changes are at risk, as in a cluster that has run for a while.
-    for node in CHUNKSERVERS {
-        w.sh(node, "sync");
-    }
+    let has_lost_data = (0..5).any(|_| {
+        let mut ledger = create_old_files(w);
+        let cut = PowerCut { scope, moment: Moment::Truncation };
+        let problems = cut_power_and_judge(w, &mut ledger, cut);
 
-    let cut = PowerCut { scope, moment: Moment::Truncation };
-    let problems = cut_power_and_judge(w, &mut ledger, cut);
+        for problem in &problems {
+            println!("  {problem}");
+        }
+        // Its damage would keep the cluster unhealthy after the next cut.
+        let root = &ledger.root;
+        w.wait_until(CLIENT, &format!("mfssettrashtime -r 0 {root} && rm -r {root}"), TIMEOUT_SECS);
 
-    let mut counts: BTreeMap<ProblemKind, usize> = BTreeMap::new();
-    for problem in &problems {
-        *counts.entry(problem.kind).or_default() += 1;
-    }
-    let loss = problems.iter().find(|problem| problem.kind == ProblemKind::Loss);
-    println!("  {counts:?}, such as {}", loss.expect("the judge has reported no loss"));
+        problems.iter().any(|problem| problem.kind == ProblemKind::Loss)
+    });
+    assert!(has_lost_data, "the judge has reported no loss");
 }
 
 /// Overwrites a few bytes in the first block of a replica.
