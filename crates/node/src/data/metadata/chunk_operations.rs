@@ -12,14 +12,13 @@ pub mod history;
 pub mod postponed;
 mod saved;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 use std::path::Path;
 
 use moosefs::metadata::ChangeStamp;
 
 use super::base::BaseMetadata;
-use super::locks::WritesInProgress;
 use crate::host::machine::unix_time;
 use crate::log_message;
 use history::{ChunkHistory, LoggedOperation, Version};
@@ -41,6 +40,19 @@ pub type Replica = (u64, u32);
 pub struct Position {
     pub inode: u64,
     pub index: u64,
+}
+
+/// The writes that had not finished at the end of the changelogs.
+#[derive(Debug, Default)]
+pub struct WritesInProgress {
+    /// The first of the consecutive changes that were read.
+    pub first_id: u64,
+    pub last_change: Option<ChangeStamp>,
+    /// The chunks that were locked and not unlocked, each with the time of its lock.
+    pub locked_chunks: BTreeMap<u64, u64>,
+    /// Those of them on which mfsmaster has ordered an operation, each with its position in the
+    /// file, if the change names that.
+    pub operations: BTreeMap<u64, Option<Position>>,
 }
 
 /// An operation that never ended, with everything that is needed to undo it.

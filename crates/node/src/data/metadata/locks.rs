@@ -18,7 +18,9 @@ use super::append_changes;
 use super::base::BaseMetadata;
 use super::changes::{ChangeSequence, ChangelogFile, list_changelogs, read_last_change};
 use super::chunk_operations::postponed::{read_postponed, store_postponed};
-use super::chunk_operations::{self, OperationCheck, OperationVerdict, Position, ReplicaFinder};
+use super::chunk_operations::{
+    self, OperationCheck, OperationVerdict, Position, ReplicaFinder, WritesInProgress,
+};
 use crate::log_message;
 
 const LOCK_TIMEOUT_SECONDS: u64 = 120;
@@ -26,19 +28,6 @@ const LOCK_TIMEOUT_SECONDS: u64 = 120;
 const MIN_READ_BYTES: u64 = 2 << 20;
 /// The most that is read from one changelog. It holds more changes than two minutes can produce.
 const MAX_READ_BYTES: u64 = 64 << 20;
-
-/// The writes that had not finished at the end of the changelogs.
-#[derive(Debug, Default)]
-pub struct WritesInProgress {
-    /// The first of the consecutive changes that were read.
-    pub first_id: u64,
-    pub last_change: Option<ChangeStamp>,
-    /// The chunks that were locked and not unlocked, each with the time of its lock.
-    pub locked_chunks: BTreeMap<u64, u64>,
-    /// Those of them on which mfsmaster has ordered an operation, each with its position in the
-    /// file, if the change names that.
-    pub operations: BTreeMap<u64, Option<Position>>,
-}
 
 /// Reads the ends of the newest changelogs, and returns the writes that were in progress before
 /// change `next`.

@@ -11,10 +11,9 @@ use std::path::Path;
 
 use moosefs::metadata::{ChangeStamp, ChangelogLine};
 
-use super::saved::{SavedFile, SavedMetadata, VERSION_MASK};
-use super::{ChunkOperation, Position, Replica};
+use super::saved::{EntryName, SavedFile, SavedMetadata, VERSION_MASK};
+use super::{ChunkOperation, Position, Replica, WritesInProgress};
 use crate::data::metadata::changes::{first_change_id, for_each_change_from, try_list_changelogs};
-use crate::data::metadata::locks::WritesInProgress;
 
 const CHUNK_BYTES: u64 = 1 << 26;
 /// The seconds after which a free inode is used again, in releases that do not log them.
@@ -82,9 +81,6 @@ struct ChunkState {
     /// The last change, if it was an operation.
     operation: Option<LoggedOperation>,
 }
-
-/// A directory's inode, and a name in it as the changelog spells it.
-pub type EntryName = (u64, Vec<u8>);
 
 #[derive(Debug, Default)]
 struct FileState {

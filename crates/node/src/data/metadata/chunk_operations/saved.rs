@@ -10,8 +10,10 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::Path;
 
 use super::Position;
-use super::history::EntryName;
 use crate::data::metadata::base::{BaseMetadata, MetadataSection, find_section};
+
+/// A directory's inode, and a name in it as the changelog spells it.
+pub type EntryName = (u64, Vec<u8>);
 
 /// MooseFS 4 keeps flags in the highest bits of a chunk's version.
 pub const VERSION_MASK: u32 = 0x3FFF_FFFF;
