@@ -1,1 +1,1 @@
-# Generation of these scripts: 94
+# Generation of these scripts: 95
