@@ -13,6 +13,7 @@ import socket
 import struct
 import subprocess
 import sys
+from collections.abc import Iterator
 
 IN_MODIFY, IN_MOVED_FROM, IN_MOVED_TO = 0x2, 0x40, 0x80
 EVENT_HEADER = struct.Struct("iIII")
@@ -25,7 +26,7 @@ disk, canary, host, port, moment, *truncated_chunks = sys.argv[1:]
 chunkserver = int(subprocess.check_output(["pgrep", "-x", "mfschunkserver"]))
 
 
-def watch_chunk_files():
+def watch_chunk_files() -> Iterator[tuple[int, str]]:
     """Yields the kind and the path of each change."""
     libc = ctypes.CDLL(None)
     inotify = libc.inotify_init()
@@ -41,7 +42,7 @@ def watch_chunk_files():
             yield kind, os.path.join(watches[watch], name.rstrip(b"\0").decode())
 
 
-def stop_chunkserver():
+def stop_chunkserver() -> str:
     """Returns the path of the chunk whose operation was stopped."""
     completed = 0
     for kind, path in watch_chunk_files():
@@ -59,7 +60,7 @@ def stop_chunkserver():
             return path
 
 
-def has_data(path):
+def has_data(path: str) -> bool:
     return os.path.exists(path) and os.path.getsize(path) > 8192
 
 
