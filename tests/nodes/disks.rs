@@ -104,8 +104,11 @@ fn boot_chunkserver(disks: &str) -> NamespaceCluster {
 printf '#!/bin/sh\n[ "$1" != start ]\n' >/usr/local/sbin/systemctl; chmod +x /usr/local/sbin/systemctl"#;
     let cluster = NamespaceCluster::boot(&[("", ""), ("", ""), (prepare, "")], "/dev/sdb");
     let inventory = cluster.home.path().join("inventory.yaml");
-    fs::write(&inventory, fs::read_to_string(&inventory).unwrap().replace("[/mnt/mfs1]", disks))
-        .unwrap();
+
+    // The node has no mfschunkserver, with which the library for durable writes could be tested.
+    let settings = format!("{disks}, sync_writes: no");
+    let text = fs::read_to_string(&inventory).unwrap().replace("[/mnt/mfs1]", &settings);
+    fs::write(&inventory, text).unwrap();
     cluster
 }
 
