@@ -40,6 +40,12 @@ impl RecordsAtRisk {
         self.unflushed.insert(record);
     }
 
+    /// Notes that a session ran until `now`, when the model ended it with a fault of its own. A tick
+    /// does not see one that it ends within a second.
+    pub fn note_injected_session_end(&mut self, now: Millis) {
+        self.session_excused_at = now;
+    }
+
     /// Returns the unflushed records that neither master has in memory.
     fn forgotten_by_both(&self) -> RecordSet {
         let last = self.forgotten_up_to[0].min(self.forgotten_up_to[1]);

@@ -80,6 +80,9 @@ impl Simulation {
 
         let session = tail.session;
         self.memory_commit.risks.add(record);
+        if skips_position {
+            self.memory_commit.risks.note_injected_session_end(self.now);
+        }
         self.send_session_message(node, session, SessionMessage::Batch(batch, change));
     }
 
