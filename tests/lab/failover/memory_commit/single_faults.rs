@@ -72,14 +72,14 @@ fn assert_no_loss(w: &LabWorld, faults: &[FaultScenario]) {
     assert_eq!(directories.finish(), [0; 0]);
 }
 
-/// Cuts the active master's power while the standby stays out of the election, runs `on_standby`
+/// Cuts the active master's power while the standby is paused, runs `on_standby`
 /// once that has saved its tail, and lets the same master serve again.
 pub fn cut_power_during_pause(
     runner: &ChaosRunner,
     roles: &RolesBeforeFault,
     on_standby: &str,
 ) -> InjectionResult {
-    runner.sh(&roles.standby, "mfs-ha hold 600 && systemctl stop keepalived")?;
+    runner.sh(&roles.standby, "mfs-ha hold 600")?;
     wait_for_state(runner.world, &roles.active, "active");
     let id = runner.sh(&roles.active, "cat /data/drbd/.mfs-ha/memory-session")?;
 
@@ -90,6 +90,6 @@ pub fn cut_power_during_pause(
 
     power_on(runner, &roles.active)?;
     let has_returned = runner.wait_until_serving(&roles.active, 180);
-    runner.sh(&roles.standby, "systemctl start keepalived && mfs-ha unhold")?;
+    runner.sh(&roles.standby, "mfs-ha unhold")?;
     has_returned
 }
