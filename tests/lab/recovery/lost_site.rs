@@ -19,8 +19,7 @@ const PROVISION: &[&str] = &["provision", "--yes", "--no-failover-test"];
 const RESTIC_PASSWORD: &str = "a-long-repository-password";
 const RESTIC: &str = "restic -r sftp:backup@example.com:projects -p /root/restic-password";
 
-/// Makes the manual's backup server mean `vault`. The remote `offsite` is a local directory, because
-/// the lab has no other storage that supports `--metadata`.
+/// Makes the manual's backup server mean `vault`. The remote `offsite` is a local directory.
 const CONFIGURE_PROGRAMS: &str = r#"umask 077
 mkdir -p /root/.ssh /root/.config/rclone /srv/offsite
 cat >/root/.ssh/vault
@@ -62,23 +61,21 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("ml", "[ $(stat -c %a /root/outside) = 600 ]");
         w.assert_files_are_declared();
     }),
-    ("a_second_backup_of_an_unchanged_tree_reads_no_file_contents", |w| {
-        // Without the only chunkserver, no file can be read.
-        w.sh("cs", "systemctl stop moosefs-chunkserver");
-        w.drop_page_cache("cl");
-        w.sh("cl", "! timeout -s KILL 5 cat /mnt/mfs/projects/setuid");
-
+    ("a_change_that_keeps_the_size_and_the_time_reaches_both_copies", |w| {
+        let overwrite = "touch -r random /run/time && printf changed | dd of=random conv=notrunc \
+                         status=none && touch -r /run/time random";
         for directory in ["/projects", "/archive"] {
+            w.sh("cl", &format!("cd /mnt/mfs{directory} && {overwrite}"));
             let snapshot = take_scheduled_snapshot(w, directory);
             wait_for_copy(w, "ml", directory, &snapshot, 180);
         }
-        let log = w.sh("ml", &format!("cat /var/lib/mfs-jobs/{}.log", copy_job_name("/projects")));
-        let log = Vec::from_iter(log.split_whitespace()).join(" ");
-        assert!(log.contains("Files: 0 new, 0 changed, 9 unmodified"), "{log}");
-        assert!(log.contains("keep 30 daily, 12 monthly"), "{log}");
 
-        w.sh("cs", "systemctl start moosefs-chunkserver");
-        w.wait_until_healthy(180);
+        assert_eq!(w.sh("ml", "head -c 7 /srv/offsite/files/archive/current/random"), "changed");
+        let dump = format!("{RESTIC} dump latest --tag files /projects/random | head -c 7");
+        assert_eq!(w.sh("ml", &dump), "changed");
+
+        let log = w.sh("ml", &format!("cat /var/lib/mfs-jobs/{}.log", copy_job_name("/projects")));
+        assert!(log.contains("keep 30 daily, 12 monthly"), "{log}");
     }),
     ("changes_reach_both_copies", |w| {
         for directory in ["projects", "archive"] {

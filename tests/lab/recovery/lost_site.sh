@@ -24,6 +24,8 @@ create() {
     chmod 4755 setuid
     chmod 3770 shared
     setfattr -n user.colour -v blue . docs random
+    setfattr -n user.MixedCase -v kept random
+    setfattr -n user.mode -v own random
     setfacl -m u:1005:rw with-acl
     setfacl -d -m g:1006:rx shared
     find . -exec touch -h -d '2020-02-03 04:05:06' {} +
