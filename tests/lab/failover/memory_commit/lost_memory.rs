@@ -17,14 +17,13 @@ const DOUBLE_POWER_CUTS: u32 = 5;
 const MAX_STALL_SECS: f64 = 5.0;
 
 /// Creates files and keeps the last ones open, until 30 files after an outage. Then writes each
-/// file's name into it. Prints the inode of each.
+/// file's name into it.
 const SURVIVING_CLIENT: &str = r#"$| = 1;
     for ($n = 0; !$last || $n < $last; $n++) {
         $began = time;
-        open my $file, ">", "$ARGV[0]/$n" or next;
-        print +(stat $file)[1], "\n";
+        $is_open = open my $file, ">", "$ARGV[0]/$n";
         $last ||= $n + 30 if time - $began > 8;
-        push @open, [$n, $file];
+        $is_open ? push @open, [$n, $file] : sleep 1;
         shift @open if @open > 70;
         select undef, undef, undef, 0.02;
     }
@@ -170,11 +169,6 @@ fn cut_both_masters(runner: &ChaosRunner, round: u32) -> usize {
 
     let lost = directories.finish();
     assert!(lost.iter().all(|number| *number >= flushed), "{flushed} were flushed: {lost:?}");
-    assert_eq!(
-        w.sh(WRITER_NODE, "grep . /run/held.log | sort | uniq -d"),
-        "",
-        "an inode was used twice"
-    );
     let foreign_content = format!("cd {files} && grep -r . | awk -F: '$1 != $2'");
     assert_eq!(w.sh(READER_NODE, &foreign_content), "");
     w.sh(READER_NODE, &format!("grep -rq . {files} && seq 100000 | cmp - /mnt/mfs/old"));

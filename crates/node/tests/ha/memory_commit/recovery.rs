@@ -125,20 +125,28 @@ fn without_an_answer_of_the_peer_only_an_operator_gives_the_tail_up() {
 }
 
 #[test]
-fn the_inodes_and_chunk_ids_of_a_lost_tail_are_not_used_again() {
+fn a_lost_tail_is_a_rewind() {
     for mfsmaster in RealMfsmaster::find_all() {
         let mut pair = MemoryPair::with(mfsmaster);
-        pair.cut_power_after("mkdir mnt/a mnt/b mnt/c; stat -c %i mnt/a mnt/b mnt/c >lost");
+        pair.cut_power_after("mkdir mnt/a mnt/b mnt/c");
         pair.cut_standby_power();
 
         assert!(pair.prepare_start().contains("check the files that were being written"));
-        pair.active.start_active(&["-a"]);
+        pair.active.start_active_with("exec ./mfs-ha exec-master");
 
-        assert_eq!(pair.active.sh("ls -A mnt"), "first\n");
-        let new_inodes = pair.active.sh("cd mnt; mkdir x y z; stat -c %i x y z");
-        let lost_inodes = pair.active.node.read("lost");
-        assert_eq!(lost_inodes.lines().count(), 3);
-        assert!(new_inodes.lines().all(|new| lost_inodes.lines().all(|lost| lost != new)));
-        assert!(pair.active.node.read(CHANGELOG).contains("|NEXTCHUNKID(32770)\n"));
+        let node = &pair.active.node;
+        node.wait_until("the mount is refused", |node| node.exists("run/mounts/stale/172.31.0.1"));
+        assert!(node.read(CHANGELOG).contains("|NEXTCHUNKID("));
+        let list = "mkdir new && bin/mfsmount new -H 172.31.0.1 >&2 && ls -A new && umount new";
+        assert_eq!(pair.active.sh(list), "first\n");
     }
+}
+
+#[test]
+fn the_volume_that_a_restore_opens_has_the_tail() {
+    let mut pair = MemoryPair::new();
+    let changelog = pair.cut_power_after("mkdir mnt/a mnt/b");
+
+    pair.active.sh("./mfs-ha hold 60 && ./mfs-ha open-volume");
+    assert_eq!(pair.active.node.read(CHANGELOG), changelog);
 }
