@@ -332,7 +332,10 @@ fn forced_while_waiting(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injec
         wait_until_waiting(runner, active)?;
         check_keeps_waiting(runner, active, LONG_WAIT_SECS)?;
 
-        let run = run_mfsctl(runner, &["failover", "--force", "--dead", &roles.standby, "--yes"])?;
+        let run = run_mfsctl(
+            runner,
+            &["failover", "--force", "--dead", &roles.standby, "--keep-mounts", "--yes"],
+        )?;
         println!("  the forced failover took {:.1?}", run.elapsed);
         client::time_to_next_operation(
             runner.world,
