@@ -31,8 +31,9 @@ impl FailoverCore {
         if self.is_paused() {
             self.failed_checks = 0;
             self.passed_checks = 0;
-            return;
+            return self.leave_election_during_hold();
         }
+        self.had_active_peer_in_hold = false;
 
         self.end_head_start_of_connected_peer();
 
@@ -57,6 +58,19 @@ impl FailoverCore {
                 self.has_standby_lost_quorum = false;
                 self.set_healthy(true);
             }
+        }
+    }
+
+    /// Takes a paused standby out of the election when it loses the active master. It would win the
+    /// election without serving, and keep it when that master returns.
+    fn leave_election_during_hold(&mut self) {
+        let observed = self.observed;
+        if self.now >= self.runtime.hold_until || observed.role != DrbdRole::Secondary {
+            self.had_active_peer_in_hold = false;
+        } else if observed.is_connected() {
+            self.had_active_peer_in_hold |= observed.peer_role == DrbdRole::Primary;
+        } else if core::mem::take(&mut self.had_active_peer_in_hold) {
+            self.set_healthy(false);
         }
     }
 
@@ -181,6 +195,10 @@ impl FailoverCore {
             (awaits_rollback_check, HealthProblem::RollbackCheckPending),
             (needs_new_witness_list, HealthProblem::WitnessListOutdated),
             (lacks_quorum, HealthProblem::NoQuorum),
+            (
+                self.may_be_rolled_back() && !self.has_witnesses(),
+                HealthProblem::RollbackCheckPending,
+            ),
         ])
     }
 
@@ -301,6 +319,24 @@ mod tests {
             core.handle_event(now, &in_sync, CoreEvent::Tick, &mut Vec::new());
         }
         core.runtime.healthy
+    }
+
+    #[test]
+    fn a_paused_standby_leaves_the_election_when_it_loses_the_active_master() {
+        let mut core = FailoverCore::default();
+        core.runtime.healthy = true;
+        core.runtime.hold_until = 600_000;
+        let mut is_healthy_with = |observed| {
+            core.observed = observed;
+            core.update_health();
+            core.runtime.healthy
+        };
+        let alone =
+            NodeObservation { link: DrbdLinkState::Connecting, ..in_sync_with(DrbdRole::Unknown) };
+
+        assert!(is_healthy_with(in_sync_with(DrbdRole::Primary)));
+        assert!(!is_healthy_with(alone));
+        assert!(!is_healthy_with(in_sync_with(DrbdRole::Secondary)));
     }
 
     #[test]

@@ -107,6 +107,8 @@ pub struct FailoverCore {
     connected_checks: u32,
     /// Whether this node lost its quorum as the standby, and has yet to let its peer recover first.
     has_standby_lost_quorum: bool,
+    /// Whether this standby has seen its peer serve during the current hold, and not lost it since.
+    had_active_peer_in_hold: bool,
     /// Since when keepalived has taken no part in elections although this standby is healthy.
     keepalived_stuck_since: Option<Millis>,
     next_keepalived_restart_at: Millis,

@@ -101,6 +101,21 @@ impl FailoverCore {
         !self.runtime.rollback_check.confirmed && !self.checkpoints.has_finished_report
     }
 
+    /// Returns whether DRBD would promote this standby without any votes, although nobody has confirmed
+    /// its checkpoint since the boot. An outdated peer proves nothing, because a snapshot has that too.
+    pub(crate) fn may_be_rolled_back(&self) -> bool {
+        let check = self.runtime.rollback_check;
+        let has_checkpoint = self.persistent.checkpoint.position.file_system != 0;
+        let is_alone = !self.observed.is_connected() && !self.observed.is_primary();
+
+        has_checkpoint
+            && is_alone
+            && self.observed.is_peer_known_stale()
+            && !check.confirmed
+            && !check.was_primary_unconfirmed
+            && !self.persistent.votes_forced
+    }
+
     /// Returns whether the disk is being read, and its position since the boot is not known yet.
     fn is_reading_disk_first_time(&self) -> bool {
         self.checkpoints.pending_read.is_some()

@@ -167,6 +167,12 @@ impl Simulation {
         let is_within =
             |at: Option<Millis>, duration: Millis| at.is_some_and(|at| now < at + duration);
         let is_fence_pending = master.history.pending_fence.is_some();
+        let rollback_check = master.core.runtime().rollback_check;
+        let is_unconfirmed = persistent.checkpoint.position.file_system != 0
+            && !(rollback_check.confirmed || rollback_check.was_primary_unconfirmed)
+            && !persistent.votes_forced
+            && !observed.is_primary();
+
         match *action {
             CoreAction::AnswerFence(_) => !is_fence_pending,
             CoreAction::Report(StatusEvent::VotesWon) => observed.is_connected(),
@@ -179,11 +185,20 @@ impl Simulation {
                 history.last_claim.is_some_and(|claim| claim.granted_by == 0)
             }
             // A peer that knows itself to be outdated cannot serve, so silent witnesses are no
-            // reason to give up.
+            // reason to give up, once somebody has confirmed that this master was not rolled back.
             CoreAction::Report(StatusEvent::FaultRaised(FaultCause::VotesDenied)) => {
                 let has_own_history =
                     self.rollback_counts[node] == 0 && persistent.checkpoint.position.offset != 0;
-                !observed.is_connected() && !master.history.witness_refused && has_own_history
+                !observed.is_connected()
+                    && !master.history.witness_refused
+                    && has_own_history
+                    && rollback_check.confirmed
+            }
+            // A snapshot of this master has its peer outdated too.
+            CoreAction::RunStep(FailoverStep::PromoteDrbd)
+                if is_unconfirmed && !observed.is_connected() && observed.is_peer_known_stale() =>
+            {
+                master.agent_witness_set.members() == 0 || self.lacks_votes(node)
             }
             // DRBD will send a fence request, and an earlier claim would take the active master's
             // head start away.

@@ -65,8 +65,8 @@ impl Limitation {
             }
             Self::RollbackWithoutEvidence => {
                 "**Rollback while other nodes are unreachable.** The nodes that could detect the \
-                 rollback do not answer. Example: you roll node1 back, and boot it while all other \
-                 machines are off. DRBD starts with the old data."
+                 rollback do not answer. node1 then serves its old data if node2 connects, or if \
+                 you force a failover to it."
             }
             Self::OnlyCopyRolledBack => {
                 "**Rollback of the only current copy.** Only node1 has the current data, and you \

@@ -2,10 +2,10 @@
 
 use super::{RoleJob, next_step};
 use crate::FailoverCore;
-use crate::events::{FaultCause, StatusEvent};
+use crate::events::{FaultCause, HealthProblem, StatusEvent};
 use crate::fault::FaultCategory;
 use crate::messages::{CoreAction, FailoverStep};
-use crate::observation::{DrbdDiskState, DrbdRole};
+use crate::observation::{DrbdDiskState, DrbdRole, Millis, NodeObservation};
 use crate::timeouts::PEER_SAVE_GRACE_MS;
 use crate::votes::{AT_ONCE, QueryPurpose};
 
@@ -69,7 +69,33 @@ impl FailoverCore {
         let is_behind = observed.is_connected()
             && matches!(observed.disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
 
-        self.may_lack_changes() || is_diskless || is_behind
+        // With witnesses, the claim of their votes decides.
+        let is_unconfirmed = self.may_be_rolled_back() && !self.has_witnesses();
+
+        self.may_lack_changes() || is_diskless || is_behind || is_unconfirmed
+    }
+
+    /// Applies the rules of a promotion to one whose steps an operator's command runs. It changes
+    /// nothing, so the caller must have claimed any votes.
+    ///
+    /// # Errors
+    /// Why this node's data may not be the newest.
+    pub fn check_manual_promotion(
+        &self,
+        now: Millis,
+        observed: &NodeObservation,
+    ) -> Result<(), HealthProblem> {
+        let mut judged = self.clone();
+        judged.set_observation(now, observed);
+        judged.track_data_state();
+
+        if judged.may_be_rolled_back() {
+            Err(HealthProblem::RollbackCheckPending)
+        } else if judged.promotion_risks_stale_data() || !judged.is_data_known_newest() {
+            Err(HealthProblem::PeerHasNewerData)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether the promotion itself has to claim the votes.
@@ -155,7 +181,8 @@ impl FailoverCore {
         // they know whose data are newer. The peer of a kept disk does not know that it counts as
         // outdated, and may be serving.
         let is_peer_unaware = self.is_disk_newly_kept() && !self.holds_votes();
-        let needs_no_votes = !self.observed.is_connected() && !is_peer_unaware;
+        let needs_no_votes =
+            !self.observed.is_connected() && !is_peer_unaware && !self.may_be_rolled_back();
 
         if granted || (needs_no_votes && !refused) {
             self.promotion_authorised = true;
@@ -216,5 +243,82 @@ impl FailoverCore {
 
         self.job = None;
         self.reconcile();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::DrbdLinkState;
+
+    fn standby_beside(peer_disk: DrbdDiskState) -> NodeObservation {
+        NodeObservation {
+            role: DrbdRole::Secondary,
+            peer_role: DrbdRole::Secondary,
+            link: DrbdLinkState::Connected,
+            disk: DrbdDiskState::UpToDate,
+            peer_disk,
+            ..NodeObservation::default()
+        }
+    }
+
+    #[test]
+    fn a_manual_promotion_needs_the_newest_data() {
+        let refusal = Err(HealthProblem::PeerHasNewerData);
+        let diskless = standby_beside(DrbdDiskState::Diskless);
+        let mut core = FailoverCore::default();
+        assert_eq!(core.check_manual_promotion(1, &diskless), Ok(()));
+
+        core.persistent.data_outdated = true;
+        assert_eq!(core.check_manual_promotion(1, &diskless), refusal);
+        assert_eq!(
+            core.check_manual_promotion(1, &standby_beside(DrbdDiskState::UpToDate)),
+            Ok(())
+        );
+
+        core.persistent.data_outdated = false;
+        core.persistent.data_uncertain = true;
+        assert_eq!(core.check_manual_promotion(1, &diskless), refusal);
+
+        core.persistent.data_uncertain = false;
+        core.witnesses.current = 1;
+        assert_eq!(core.check_manual_promotion(1, &diskless), refusal);
+    }
+
+    #[test]
+    fn an_outdated_peer_replaces_the_votes_only_after_the_rollback_check() {
+        for is_confirmed in [false, true] {
+            let mut core = FailoverCore::default();
+            core.witnesses.current = 1;
+            core.persistent.checkpoint.position.file_system = 1;
+            core.persistent.checkpoint.position.offset = 1;
+            core.runtime.rollback_check.confirmed = is_confirmed;
+            core.observed = NodeObservation {
+                link: DrbdLinkState::Connecting,
+                ..standby_beside(DrbdDiskState::Outdated)
+            };
+            core.job = Some(RoleJob::Promote { step: FailoverStep::PromoteDrbd, started: true });
+
+            core.on_promotion_claim_finished(false, false);
+            assert_eq!(core.runtime.fault.is_none(), is_confirmed);
+        }
+    }
+
+    #[test]
+    fn a_master_whose_rollback_check_has_no_answer_serves_only_if_forced() {
+        let alone = NodeObservation {
+            link: DrbdLinkState::Connecting,
+            peer_role: DrbdRole::Unknown,
+            ..standby_beside(DrbdDiskState::Outdated)
+        };
+        let mut core = FailoverCore::default();
+        core.persistent.checkpoint.position.file_system = 1;
+        assert_eq!(
+            core.check_manual_promotion(1, &alone),
+            Err(HealthProblem::RollbackCheckPending)
+        );
+
+        core.persistent.votes_forced = true;
+        assert_eq!(core.check_manual_promotion(1, &alone), Ok(()));
     }
 }
