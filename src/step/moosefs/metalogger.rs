@@ -3,22 +3,28 @@
 
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::fact::moosefs::MetadataHeader;
 use crate::fact::node_program;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::step::action::UnitOperation;
 use crate::step::config::file::{self, ManagedFile};
+use crate::step::config::template;
 use crate::step::moosefs::daemon::{self, script_command};
 use crate::step::moosefs::daemon_config::{self, MooseFsDaemon};
 use crate::step::moosefs::departure;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
-const DROP_IN: &str = include_str!("../../../playbooks/files/mfs-metalogger-drop-in.conf");
+const DROP_IN_TEMPLATE: &str =
+    include_str!("../../../playbooks/files/mfs-metalogger-drop-in.conf.j2");
 const WAIT_FOR_COPY_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-wait-copy.sh");
 /// Succeeds if a TCP connection to the address `$1` and the port `$2` can be opened.
 const CHECK_PORT_OPEN: &str = r#"timeout 5 bash -c 'exec 3<>"/dev/tcp/$1/$2"' mfsctl "$@""#;
 /// The file in which a metalogger stores a complete download.
 const METADATA_COPY_FILE: &str = "metadata_ml.mfs.back";
+/// How many rotated changelogs a metalogger keeps, unless the inventory sets `BACK_LOGS`.
+const DEFAULT_BACK_LOGS: &str = "50";
 /// How long a download may make no progress, including one restart.
 const DOWNLOAD_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a whole download may take. 50 GB at 10 MB/s take an hour and a half.
@@ -39,11 +45,21 @@ pub const STEPS: &[StepDefinition] = &[
 
 /// Plans `metalogger-config`: writes `mfsmetalogger.cfg` and the systemd drop-in.
 fn plan_metalogger_config(view: &StepView) -> StepOutcome {
-    let drop_in = ManagedFile::new(moosefs_layout::METALOGGER_DROP_IN, DROP_IN)
-        .with_marker("moosefs-metalogger:daemon-reload");
     let actions = metalogger_cfg_action(view)
-        .and_then(|cfg| Ok(cfg.into_iter().chain(file::ensure_file(view, drop_in)?)));
+        .and_then(|cfg| Ok(cfg.into_iter().chain(drop_in_action(view)?)));
     StepOutcome::from_result(actions, "mfsmetalogger.cfg is correct")
+}
+
+/// Returns the action that writes the systemd drop-in, or `None` if the file is up to date.
+fn drop_in_action(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
+    let configured = view.node.metalogger.get("BACK_LOGS").filter(|n| n.parse::<u32>().is_ok());
+    let context = json!({ "back_logs": configured.map_or(DEFAULT_BACK_LOGS, String::as_str) });
+    let content =
+        template::render_template("mfs-metalogger-drop-in.conf.j2", DROP_IN_TEMPLATE, context)?;
+
+    let drop_in = ManagedFile::new(moosefs_layout::METALOGGER_DROP_IN, content)
+        .with_marker("moosefs-metalogger:daemon-reload");
+    file::ensure_file(view, drop_in)
 }
 
 /// Returns the action that writes `mfsmetalogger.cfg`, or `None` if the file is up to date.
@@ -57,7 +73,7 @@ pub fn metalogger_cfg_action(view: &StepView) -> Result<Option<HostAction>, Step
         ("MASTER_RECONNECTION_DELAY", "1"),
         ("META_DOWNLOAD_FREQ", "1"),
         ("BACK_META_KEEP_PREVIOUS", "3"),
-        ("BACK_LOGS", "50"),
+        ("BACK_LOGS", DEFAULT_BACK_LOGS),
     ];
 
     if port != "9419" {
@@ -204,11 +220,35 @@ mod tests {
         assert!(matches!(world.plan("node1", plan_metalogger_config), StepOutcome::Unchanged(_)));
     }
 
+    /// Returns the script of the drop-in's command `name`.
+    fn script_before_start(name: &str) -> String {
+        let arguments = format!("' {name} {}", moosefs_layout::DATA_DIR);
+        let line = DROP_IN_TEMPLATE.lines().find(|line| line.contains(&arguments)).unwrap();
+        line.split('\'').nth(1).unwrap().replace("$$", "$")
+    }
+
+    #[test]
+    fn a_metalogger_starts_with_its_changes_and_without_a_current_changelog() {
+        let directory = tempfile::tempdir().unwrap();
+        let logs = [0, 1, 2, 3].map(|age| directory.path().join(format!("changelog_ml.{age}.mfs")));
+        for (log, text) in logs.iter().zip(["3: C\n", "2: B\n", "1: A\n"]) {
+            std::fs::write(log, text).unwrap();
+        }
+
+        for _start in 0..2 {
+            crate::fact::testing::run_shell(&format!(
+                "pidof() {{ false; }}; set -- {} 2; {}",
+                directory.path().display(),
+                script_before_start("rotate")
+            ));
+            let contents = logs.each_ref().map(|log| std::fs::read_to_string(log).ok());
+            assert_eq!(contents, [None, Some("3: C\n".into()), Some("2: B\n".into()), None]);
+        }
+    }
+
     #[test]
     fn incomplete_last_changelog_line_is_trimmed_before_a_start() {
-        let trim = DROP_IN.split('\'').nth(1).unwrap().replace("$$", "$");
-        assert!(DROP_IN.ends_with(&format!("' trim {}\n", moosefs_layout::DATA_DIR)));
-
+        let trim = script_before_start("trim");
         let directory = tempfile::tempdir().unwrap();
         let logs = [0, 1, 50].map(|age| directory.path().join(format!("changelog_ml.{age}.mfs")));
         for (before, runs, after) in [
