@@ -1,4 +1,4 @@
-//! Decides when the next service of a rolling restart may stop. The entry point is
+//! Decides when the next service of a rolling restart may stop. Start with
 //! [`wait_until_stoppable`].
 
 use std::collections::BTreeSet;
@@ -62,6 +62,39 @@ pub fn wait_until_stoppable(
         }
 
         operation.monitor.show_waiting(&format!("{node} can be stopped safely"), &lines.join("; "));
+        thread::sleep(Duration::from_secs(2));
+    }
+}
+
+/// Observes the cluster until no more chunks are endangered than `before`. A chunk that was written
+/// while a chunkserver was away has lost its replica there, until the master replaces it.
+///
+/// # Errors
+/// Returns the reason if replication makes no progress, or the operator interrupts.
+pub fn wait_until_replicas_replaced(
+    operation: &mut Operation,
+    before: &ClusterReport,
+) -> Result<(), String> {
+    let endangered = |report: &ClusterReport| {
+        report.master_report().map(|master_report| master_report.chunks.all.endangered)
+    };
+    let accepted = endangered(before).unwrap_or(0);
+
+    let mut stall = StallTimer::default();
+    loop {
+        let report = take_snapshot(operation).report;
+        let state = match endangered(&report) {
+            Some(count) if count <= accepted => return Ok(()),
+            Some(count) => format!("{count} chunks have only one replica left, {accepted} before"),
+            None => "the master does not answer".to_owned(),
+        };
+        if time_without_replication(&mut stall, &report) >= REPLICATION_STALL_TIMEOUT
+            || operation.interrupt.is_requested()
+        {
+            return Err(state);
+        }
+
+        operation.monitor.show_waiting("the master has replaced the outdated replicas", &state);
         thread::sleep(Duration::from_secs(2));
     }
 }

@@ -15,6 +15,7 @@ use crate::step::RunOptions;
 use crate::workflow::chunk_commit::ChunkserverRestarts;
 use crate::workflow::observe::{ClusterSnapshot, observe_until, take_snapshot};
 use crate::workflow::operation::Operation;
+use crate::workflow::rolling_restart::wait_until_replicas_replaced;
 use crate::workflow::switchover::SwitchoverDirection;
 
 /// Maximum time for a restarted chunkserver to report its chunks to the master.
@@ -33,12 +34,16 @@ pub fn finish_adoption(
     let verifier = AdoptionVerifier::load(operation, accepted)?;
     let scope = PlanScope::for_stages(&["old-takeover", "mounts"]);
     let mut failures = apply_stages(operation, "adopt", scope, results)?;
-    failures.extend(adopt_chunkservers(operation, results)?);
+    let before = take_snapshot(operation);
+    failures.extend(adopt_chunkservers(operation, &before, results)?);
     if failures.is_empty() && !operation.interrupt.is_requested() {
         failures = apply_stages(operation, "provision", PlanScope::default(), results)?;
     }
     if failures.is_empty() {
         failures = restart_with_durable_writes(operation, results)?;
+    }
+    if failures.is_empty() && !operation.interrupt.is_requested() {
+        failures.extend(wait_for_chunkservers(operation, &before));
     }
 
     if !operation.interrupt.is_requested() {
@@ -54,15 +59,18 @@ pub fn finish_adoption(
 
 /// Provisions the chunkservers one at a time, so that no two are offline together. Stops after the
 /// first one that fails, and returns the reasons.
-fn adopt_chunkservers(operation: &mut Operation, results: &mut HostResults) -> Result<Vec<String>> {
+fn adopt_chunkservers(
+    operation: &mut Operation,
+    before: &ClusterSnapshot,
+    results: &mut HostResults,
+) -> Result<Vec<String>> {
     let cluster = operation.cluster;
-    let before = take_snapshot(operation);
     for node in cluster.nodes_with_role(NodeRole::Chunkserver) {
         let scope = PlanScope::for_hosts([node.name.clone()], &["names", "chunkservers"]);
         let mut failures = apply_stages(operation, "provision", scope, results)?;
         if failures.is_empty() && !operation.interrupt.is_requested() {
             failures.extend(
-                wait_for_chunkservers(operation, &before)
+                wait_for_chunkservers(operation, before)
                     .map(|reason| format!("{}: {reason}", node.name)),
             );
         }
@@ -73,8 +81,8 @@ fn adopt_chunkservers(operation: &mut Operation, results: &mut HostResults) -> R
     Ok(Vec::new())
 }
 
-/// Waits until every chunkserver of `before` is connected and no more chunks are missing than
-/// before. Returns `None` on success, or the check that still fails when the wait ends.
+/// Waits until every chunkserver of `before` is connected and no more chunks are missing or
+/// endangered than before. Returns `None` on success, or the check that still fails when the wait ends.
 fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) -> Option<String> {
     let direction = SwitchoverDirection::from_active(operation.cluster, &before.state);
     let checks = [PostChangeCheck::ChunkserversBack, PostChangeCheck::ChunksNotWorse];
@@ -83,6 +91,7 @@ fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) ->
         let first_failed = results.iter().find(|result| !result.passed);
         (first_failed.is_none(), first_failed.map(ToString::to_string))
     })
+    .or_else(|| wait_until_replicas_replaced(operation, &before.report).err())
 }
 
 /// Restarts the chunkservers that still run without durable writes, as `provision` does. Adds that

@@ -225,6 +225,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         let run = run_as_operator(w, &["adopt", "--yes"], TIMEOUT_SECS);
         println!("{}{}", run.stdout, run.stderr);
         let run = run.assert_exit(0);
+        let status = run_as_operator(w, &["status", "--format", "json"], 180).stdout;
+        assert!(!status.contains("chunks-endangered"), "the appended chunk has only one replica");
         // In the other variants, a run that was killed has done everything before the switchover.
         if has_metadata_in_mount_point(w) {
             assert_speed_is_measured(&run);
