@@ -59,8 +59,8 @@ enum GoalCommand {
 ///
 /// Without --recursive only the path itself changes; new files in a directory
 /// inherit its goal. mfsctl first shows whether there are enough chunkservers and
-/// how much space the replicas need. On a terminal, it asks before it reduces the
-/// number of replicas.
+/// how much space the replicas need. It asks before it reduces the number of
+/// replicas.
 ///
 /// GOAL can also name a storage class. Unlike a number, a class that reduces the
 /// replicas of files is refused without --accept storage-classes. MooseFS 4 has

@@ -44,8 +44,8 @@ enum TrashtimeCommand {
 ///
 /// Without --recursive it changes only the path itself; for a directory, new files
 /// in it get this trash time. MooseFS counts whole hours. 0 means that files are
-/// deleted at once. The old and the new values are shown. On a terminal, mfsctl
-/// asks before it shortens a trash time.
+/// deleted at once. The old and the new values are shown. mfsctl asks before it
+/// shortens a trash time.
 ///
 /// Exit status: 0 done, 1 failed, 2 wrong path or time, 3 refused and nothing
 /// changed, 4 refused for some files.

@@ -2,7 +2,6 @@
 //! `eattr` and `class`. See [`print_settings`] and [`change_settings`].
 
 use std::ffi::OsString;
-use std::io::IsTerminal;
 
 use moosefs::protocol::files::{
     DirectoryEntry, FileSystemSession, FilesError, Inode, MasterStatus, SetOutcome, SettingCount,
@@ -39,7 +38,7 @@ pub struct ProtectionChangeArgs {
     /// Print what would change, and stop
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask before lowering the protection; without a terminal, mfsctl never asks
+    /// Do not ask before lowering the protection
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -71,8 +70,7 @@ impl SettingChange {
 
 /// Prints `changes`, and returns whether they are to be applied, which they are not in a dry run.
 ///
-/// If one lowers the protection, an operator at a terminal has to confirm the `consequence`. Scripts
-/// are not asked, because released versions did not ask them.
+/// If one lowers the protection, the operator has to confirm the `consequence`.
 pub fn confirm_setting_changes(
     operation: &mut Operation,
     args: &ProtectionChangeArgs,
@@ -91,7 +89,7 @@ pub fn confirm_setting_changes(
     }
 
     lines.for_each(report::print_message);
-    if lowers_protection && std::io::stdin().is_terminal() {
+    if lowers_protection {
         operation.confirm(args.yes, consequence)?;
     }
     Ok(true)

@@ -50,7 +50,7 @@ fn a_terminal_is_asked_before_the_protection_is_lowered_but_not_before_it_is_rai
 }
 
 #[test]
-fn a_dry_run_changes_nothing_and_a_script_is_not_asked() {
+fn a_dry_run_changes_nothing_and_a_script_needs_yes() {
     let cluster = cluster_with_tree();
     let before = protection(&cluster);
     let words = |line: &'static str| Vec::from_iter(line.split(' '));
@@ -64,7 +64,10 @@ fn a_dry_run_changes_nothing_and_a_script_is_not_asked() {
         assert!(document.to_string().contains(" → "), "{lower}: {document}");
         assert_eq!(protection(&cluster), before, "{lower}");
 
-        cluster.run_ok(&words(lower));
+        assert_eq!(cluster.run_mfsctl(&words(lower)).0, 3, "{lower}");
+        assert_eq!(protection(&cluster), before, "{lower}");
+
+        cluster.run_ok(&[words(lower), vec!["--yes"]].concat());
         assert_ne!(protection(&cluster), before, "{lower}");
         cluster.run_ok(&words(raise));
     }

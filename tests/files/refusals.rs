@@ -7,7 +7,7 @@ use super::harness::{MooseFsSandbox, args_from_bytes, holds_eventually, quote_fo
 #[test]
 fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
     let cluster = MooseFsSandbox::start();
-    cluster.run_ok(&["goal", "set", "1", "/"]);
+    cluster.run_ok(&["goal", "set", "1", "/", "--yes"]);
     let names = awkward_file_names();
     cluster.run_shell(&format!(
         "mkdir a; {}",
@@ -116,7 +116,7 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
 #[test]
 fn chunks_of_a_dead_chunkserver_are_given_up_only_if_it_is_named() {
     let cluster = MooseFsSandbox::start();
-    cluster.run_ok(&["goal", "set", "1", "/"]);
+    cluster.run_ok(&["goal", "set", "1", "/", "--yes"]);
     cluster.run_shell("mkdir a; for i in $(seq 20); do echo content >a/$i; done");
     cluster.run_shell(&format!("kill -KILL $(cat {}/chunkserver44.pid)", cluster.dir().display()));
     assert!(holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 1));
@@ -152,7 +152,7 @@ fn chunks_of_a_dead_chunkserver_are_given_up_only_if_it_is_named() {
 #[test]
 fn missing_chunks_of_deleted_files_are_reported_separately() {
     let cluster = MooseFsSandbox::start();
-    cluster.run_ok(&["goal", "set", "1", "/"]);
+    cluster.run_ok(&["goal", "set", "1", "/", "--yes"]);
     cluster.run_shell("mkdir a; for i in $(seq 20); do echo content >a/$i; done; rm a/*");
     cluster.run_shell(&format!("kill -KILL $(cat {}/chunkserver44.pid)", cluster.dir().display()));
     assert!(holds_eventually(|| {
@@ -340,7 +340,7 @@ fn a_refusal_names_the_attribute_or_the_quota_that_causes_it() {
 
     for (line, expected_status, cause) in [
         ("trashtime set 3d /a/f", 1, "`mfsctl eattr delete immutable /a/f`"),
-        ("goal set 1 /a/f", 1, "`mfsctl eattr delete immutable /a/f`"),
+        ("goal set 1 /a/f --yes", 1, "`mfsctl eattr delete immutable /a/f`"),
         ("trashtime set 3d /a --recursive", 4, "whether they are immutable"),
         ("snapshot create /a --to /q/copy", 1, "`mfsctl quota get`"),
     ] {

@@ -33,7 +33,7 @@ fn every_setting_works_on_every_name() {
     };
 
     assert_for_each_path(
-        &["goal", "set", "1", "-r", "--accept", "storage-classes"],
+        &["goal", "set", "1", "-r", "--accept", "storage-classes", "--yes"],
         "/changed",
         2.into(),
     );
@@ -151,7 +151,7 @@ fn changing_only_the_grace_period_is_written_to_the_changelog() {
 #[test]
 fn a_trash_time_without_a_unit_causes_a_warning() {
     let cluster = MooseFsSandbox::start();
-    let (status, _, err) = cluster.run_mfsctl(&["trashtime", "set", "7", "/"]);
+    let (status, _, err) = cluster.run_mfsctl(&["trashtime", "set", "7", "/", "--yes"]);
     assert!(
         status == 0
             && err.contains("7 has no unit: it is 7 seconds")
@@ -167,7 +167,7 @@ fn a_trash_time_without_a_unit_causes_a_warning() {
 #[test]
 fn raising_a_goal_can_wait_for_the_copies() {
     let cluster = MooseFsSandbox::start();
-    let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "1", "/"]);
+    let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "1", "/", "--yes"]);
     assert!(
         status == 0 && err.contains("with one replica, these files are lost if a disk fails"),
         "{err}"
@@ -343,7 +343,7 @@ fn a_label_that_would_drop_copies_requires_accept() {
     assert_eq!(copies(2), Some(5));
 
     // This is the loss that the refusal prevents.
-    cluster.run_ok(&["class", "set", "fast", "/a", "-r", "--accept", "storage-classes"]);
+    cluster.run_ok(&["class", "set", "fast", "/a", "-r", "--accept", "storage-classes", "--yes"]);
     assert!(holds_eventually(|| copies(1) == Some(5)));
     cluster.run_shell(
         "cd ..; echo 'LABELS = S' >>mfschunkserver43.cfg; kill -HUP $(cat chunkserver43.pid)",
@@ -352,7 +352,7 @@ fn a_label_that_would_drop_copies_requires_accept() {
 
     cluster.run_ok(&["class", "set", "rooms", "/a", "-r", "--wait"]);
     assert_eq!(copies(2), Some(5));
-    cluster.run_ok(&["goal", "set", "1", "/a", "-r"]);
+    cluster.run_ok(&["goal", "set", "1", "/a", "-r", "--yes"]);
     assert!(holds_eventually(|| copies(1) == Some(5)), "so many copies as were typed");
 }
 

@@ -450,7 +450,7 @@ fn times_are_shown_as_understood_and_a_future_clock_time_purges_nothing() {
         &["deleted after 2", " 00:30:00 LOCAL", "1 file"],
     );
     assert_at_one_in_the_morning(
-        "trashtime set 6m /a",
+        "trashtime set 6m /a --yes",
         0,
         &["/a: 24h → 1h", "write 6mo for months"],
     );

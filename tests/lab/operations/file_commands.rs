@@ -24,16 +24,20 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "mkdir /mnt/meta && mfsmount -m -H mfsmaster /mnt/meta");
     }),
     ("settings_of_files_change", |w| {
-        assert_effect(w, "goal set 1 /data --recursive", "mfsgetgoal data/first | grep ': 1$'");
+        assert_effect(
+            w,
+            "goal set 1 /data --recursive --yes",
+            "mfsgetgoal data/first | grep ': 1$'",
+        );
         assert_effect(w, "class create single 1", "mfsscadmin list | grep -w single");
         assert_effect(
             w,
-            "class set single /data/first",
+            "class set single /data/first --yes",
             "mfsgetsclass data/first | grep -w single",
         );
         assert_effect(
             w,
-            "trashtime set 2h /data --recursive",
+            "trashtime set 2h /data --recursive --yes",
             "mfsgettrashtime data/first | grep ': 7200$'",
         );
         assert_effect(w, "eattr set noowner /data", "mfsgeteattr data | grep noowner");

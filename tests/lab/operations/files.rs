@@ -90,7 +90,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_output(&["missing: S", "--accept storage-classes"]);
         w.mfsctl(&[&["class", "create", "fast", "S"], &accept[..]].concat(), 120).assert_exit(0);
 
-        let set = ["class", "set", "fast", "/fast", "--recursive"];
+        let set = ["class", "set", "fast", "/fast", "--recursive", "--yes"];
         w.mfsctl(&set, 120).assert_exit(3).assert_output(&[
             "0 instead of 1 replica on chunkservers with its labels, missing: S (1 file)",
         ]);

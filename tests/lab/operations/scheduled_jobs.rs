@@ -236,6 +236,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("c2", "systemctl stop mfs-jobs.timer");
         apply_remedy(w, "jobs-stopped");
         w.remove_from_inventory("notify:", "tenants:");
+        w.edit_inventory("tenants:", "jobs: {backup: never, verify: never}\ntenants:");
         w.mfsctl(PROVISION, 300).assert_exit(0);
         for node in ["m1", "m2", "c1", "c2"] {
             assert_eq!(
