@@ -70,6 +70,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_provision_without_outage(w, &[]);
     }),
     ("earlier_release_reinstalls_its_scripts_without_an_outage", |w| {
+        keep_mount_options(w);
         let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
         assert_provision_without_outage(
@@ -153,6 +154,7 @@ pub const MEMORY_COMMIT_SCENARIOS: &[LabScenario] = &[
     }),
     ("a_downgrade_closes_the_session", |w| {
         w.edit_inventory("durability: memory, ", "");
+        keep_mount_options(w);
         w.program = build_earlier_release(w);
 
         assert_provision_without_outage(w, &["--accept-older"]);
@@ -161,6 +163,13 @@ pub const MEMORY_COMMIT_SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
     }),
 ];
+
+/// Writes the mount's default options into the inventory, as the manual says for a downgrade.
+fn keep_mount_options(w: &LabWorld) {
+    let options = "options: [mfsioretries=1000000000, mfserroronnospace, mfserroronlostchunk]";
+    assert!(include_str!("../../../docs/install.md").contains(options));
+    w.edit_inventory("mounts: [/mnt/mfs]", &format!("mounts: [{{path: /mnt/mfs, {options}}}]"));
+}
 
 /// Runs `provision` while a client writes. Asserts that the client is not disturbed, that the
 /// service does not move, and that a second run has nothing to do.
