@@ -4,4 +4,4 @@ stages:
   - id: mount
     title: Mounts of clients
     on: clients
-    steps: [client-files, client-mounts]
+    steps: [client-files, mount-guard, client-mounts]

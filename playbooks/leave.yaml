@@ -6,7 +6,7 @@ stages:
     on: clients
     # If a mount is in use, the removal is not recorded: otherwise later runs would resume an
     # abandoned removal.
-    steps: [client-mounts, leaving-noted]
+    steps: [client-mounts, mount-guard, leaving-noted]
   - id: mark
     title: The disks are marked for removal
     on: chunkservers

@@ -120,7 +120,7 @@ stages:
     on: clients
     after: [serving, tenants]
     after-any: [chunkservers]
-    steps: [client-files, client-mounts]
+    steps: [client-files, mount-guard, client-mounts]
     wait-before: client-mounts
   - id: jobs
     title: Scheduled jobs

@@ -4,7 +4,7 @@ stages:
   - id: clients
     title: Clients unmount, and do not mount at boot
     on: clients
-    steps: [client-unmounted, removal-mounts]
+    steps: [client-unmounted, mount-guard, removal-mounts]
   - id: chunkservers
     title: Chunkservers stop
     on: chunkservers

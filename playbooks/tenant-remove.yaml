@@ -4,7 +4,7 @@ stages:
   - id: unmount
     title: The tenant's mounts are removed
     on: clients
-    steps: [client-unmounted, client-mounts]
+    steps: [client-unmounted, client-mounts, mount-guard]
   - id: data
     title: The tenant's records are removed, and its data on request
     on: first-client

@@ -229,6 +229,7 @@ const RULES: &[HealthRule] = &[
     ("warm-standby", rules::warm_standby::check_warm_standby),
     ("group-commit", rules::group_commit::check_group_commit),
     ("memory-commit", rules::memory_commit::check_memory_commit),
+    ("stale-mounts", rules::stale_mounts::check_stale_mounts),
     ("master-answers", rules::master::check_master_answers),
     ("master-version", rules::master::check_master_release_line),
     ("security-fixes", rules::security_fixes::check_security_fixes),

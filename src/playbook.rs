@@ -130,6 +130,7 @@ pub const EMBEDDED_PLAYBOOKS: &[(&str, &str)] = &[
     ("failover", include_str!("../playbooks/failover.yaml")),
     ("split-brain", include_str!("../playbooks/split-brain.yaml")),
     ("restore-meta", include_str!("../playbooks/restore-meta.yaml")),
+    ("rewind", include_str!("../playbooks/rewind.yaml")),
     ("repair-volume", include_str!("../playbooks/repair-volume.yaml")),
     ("stop", include_str!("../playbooks/stop.yaml")),
     ("start", include_str!("../playbooks/start.yaml")),

@@ -246,6 +246,7 @@ pub const ALL_STEPS: &[&[StepDefinition]] = &[
     moosefs::tenant::STEPS,
     moosefs::client::STEPS,
     moosefs::unmount::STEPS,
+    ha_agent::rewind::STEPS,
     ha_agent::split_brain::STEPS,
     lifecycle::restore::STEPS,
     lifecycle::repair_volume::STEPS,

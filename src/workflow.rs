@@ -34,6 +34,7 @@ pub mod rebuild;
 pub mod requirements;
 pub mod restore_transfer;
 pub mod resync_source;
+pub mod rewind;
 pub mod rolling_restart;
 pub mod saved_copy;
 pub mod screen;

@@ -112,7 +112,7 @@ fn init_writes_a_private_file_and_never_overwrites_it() {
     let (status, out, stderr) = run_mfsctl(directory.path(), "inventory check");
     assert_eq!(
         (status, out.as_str(), stderr.as_str()),
-        (0, "ok: 8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)\n", "")
+        (0, "ok: 8 nodes (2 masters, 3 metaloggers, 3 chunkservers, 3 clients)\n", "")
     );
 
     let admin: Vec<&str> = text.lines().filter(|l| l.ends_with("admin]}")).collect();
@@ -167,7 +167,7 @@ fn init_takes_nodes_from_flags() {
     let (_, out, stderr) = run_mfsctl(directory.path(), "-i prod.yaml inventory check");
     assert_eq!(
         (out.as_str(), stderr.as_str()),
-        ("ok: 6 nodes (2 masters, 2 metaloggers, 3 chunkservers, 1 client)\n", "")
+        ("ok: 6 nodes (2 masters, 3 metaloggers, 3 chunkservers, 1 client)\n", "")
     );
 
     for wrong in [
@@ -215,7 +215,7 @@ fn three_machines_are_a_cluster_without_warnings() {
         let (status, out, stderr) =
             run_mfsctl(directory.path(), &format!("-i {file} inventory check"));
         assert!(status == 0 && stderr.is_empty(), "{stderr}");
-        assert!(out.starts_with("ok: 3 nodes (2 masters, 2 metaloggers, 3 chunkservers"), "{out}");
+        assert!(out.starts_with("ok: 3 nodes (2 masters, 3 metaloggers, 3 chunkservers"), "{out}");
     }
 }
 
@@ -448,13 +448,13 @@ fn init_imports_ansible_inventories_and_hosts_files() {
     assert!(status == 2 && stderr.contains("from:3:1: a tab"), "{stderr}");
     let (status, _, text) = init_from("f.yaml", "10.0.0.41 a\r10.0.0.42 b\r10.0.0.43 c\r", "");
     assert!(
-        status == 0 && text.contains("c: {address: 10.0.0.43, roles: [chunkserver]}"),
+        status == 0 && text.contains("c: {address: 10.0.0.43, roles: [chunkserver, metalogger]}"),
         "{text}"
     );
     let (status, stderr, text) =
         init_from("g.yaml", "10.0.0.41 a\n10.0.0.42 b\n10.0.0.43 c\n", "--masters b,c");
     assert!(
-        status == 0 && text.contains("a: {address: 10.0.0.41, roles: [chunkserver]}"),
+        status == 0 && text.contains("a: {address: 10.0.0.41, roles: [chunkserver, metalogger]}"),
         "{text}"
     );
     assert!(

@@ -85,7 +85,7 @@ fn files_from_reports_are_read_correctly_with_and_without_ansible() {
         (
             "role-column.csv",
             &[
-                "store1: {address: 10.20.0.21, roles: [chunkserver]",
+                "store1: {address: 10.20.0.21, roles: [chunkserver, metalogger]",
                 "app1: {address: 10.20.0.31, roles: [client]",
             ],
         ),

@@ -1,1 +1,1 @@
-# Generation of these scripts: 95
+# Generation of these scripts: 98

@@ -57,6 +57,9 @@ const ACCEPT_HELP: &str = "Continue if this preflight check fails: chunkservers-
 /// it with --dead. Outdated data is used only with --use-outdated-data. So is a
 /// master that waits for the last changes of memory commit (`awaiting-tail`).
 ///
+/// If changes may be lost, the metaloggers' copies are saved first, and every
+/// client must mount again. Those of the inventory do that by themselves.
+///
 /// --force also lets a master that waits for a quorum continue without its standby.
 ///
 /// Exit status: as for `mfsctl switchover`.
@@ -86,6 +89,10 @@ pub struct FailoverArgs {
     /// including those that only its peer had in memory
     #[arg(long, alias = "accept-loss", requires = "force")]
     pub use_outdated_data: bool,
+    /// With --force, if too few witnesses answer: you know that the other master has served
+    /// nothing alone, so the clients need not mount again
+    #[arg(long, requires = "force", conflicts_with = "use_outdated_data")]
+    pub keep_mounts: bool,
 }
 
 /// Switch back to the preferred master

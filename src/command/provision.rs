@@ -31,6 +31,7 @@ use crate::workflow::operation::{Operation, operator_identity};
 use crate::workflow::outcome::finish_convergence;
 use crate::workflow::requirements::RequirementReport;
 use crate::workflow::resync_source::{self, UnverifiedResyncSource};
+use crate::workflow::rewind;
 use crate::workflow::vip_probe::ensure_unassigned_vip_is_free;
 use crate::workflow::witnesses::wait_until_no_witness_abstains;
 
@@ -247,7 +248,8 @@ fn act<'a>(
     requirements.ensure_met()?;
     ensure_unassigned_vip_is_free(operation, &job.state, &job.plan, &evaluation.accepted)?;
 
-    if let Some(possible_loss) = evaluation.resync_source_check? {
+    let possible_loss = evaluation.resync_source_check?;
+    if let Some(possible_loss) = &possible_loss {
         operation.confirm_by_typing(
             &possible_loss.survivor,
             args.use_metadata_of.as_deref(),
@@ -256,6 +258,14 @@ fn act<'a>(
         )?;
     }
     confirm_and_begin(operation, args, &job.plan, failover_test.as_ref())?;
+
+    if let Some(UnverifiedResyncSource { survivor, .. }) = &possible_loss
+        && !rewind::refuse_present_mounts(operation, &job.state, survivor, &mut Default::default())?
+    {
+        return Err(Error::failed(format!(
+            "{survivor} cannot record that clients must mount again"
+        )));
+    }
 
     // The witnesses of a new cluster vote from the start.
     let may_leave_abstention = failover_test.is_none()
@@ -270,6 +280,9 @@ fn act<'a>(
     restarts.remove_from_plan(&mut job)?;
     let mut results = operation.converge(job)?;
     restarts.run(operation, &mut results)?;
+    if possible_loss.is_some() {
+        rewind::report_stale_mounts(operation);
+    }
     Ok(AppliedPlan {
         results,
         requirements,

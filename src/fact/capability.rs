@@ -116,6 +116,9 @@ capabilities! {
     NETDEV_OPTION: Client 3 . 0 . 104,
         "read the mount option _netdev",
         "mounts of form nfs get a line of the classic form";
+    IMMEDIATE_ERRORS: Client 3 . 0 . 110,
+        "report a full cluster or a lost chunk at once (mfserroronnospace)",
+        "a mount waits for a quarter of an hour instead of for ever, and then drops its writes";
     NOFAIL_OPTION: MountFuse 3 . 2 . 2,
         "read the mount option nofail",
         "nofail is omitted from the mount options";

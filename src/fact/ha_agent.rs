@@ -78,6 +78,8 @@ pub struct HaAgentFacts {
     /// The alert recipients, or `webhook`, to which delivery has been failing for more than ten
     /// minutes.
     pub failing_alert_recipients: Vec<String>,
+    /// The addresses from which mfsmaster is refusing mounts as stale.
+    pub stale_mounts: Vec<String>,
     /// Why the agent cannot read one of its state files.
     pub state_error: Option<String>,
     /// The event, `gain` or `lose`, for which `vip.command` keeps failing.
@@ -314,6 +316,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             "stored" => facts.saved_metadata = Some(value.to_owned()),
             "release" => facts.release = parse_package_version(first).zip(rest.parse().ok()),
             "corruption" => facts.corruption = Some(CorruptionRecord::parse(value)),
+            "stale-mount" => facts.stale_mounts.push(value.to_owned()),
             "state-error" => facts.state_error = Some(value.to_owned()),
             "vip-command-error" => facts.failed_vip_event = Some(value.to_owned()),
             "unsent" => facts.failing_alert_recipients.push(value.to_owned()),

@@ -15,7 +15,7 @@ pub const CONFIG_FILES_PROBE_NAME: &str = "configuration";
 /// Longer files are truncated to this size.
 const MAX_FILE_BYTES: u32 = 256 << 10;
 /// Shell patterns for the configuration files that are collected.
-pub const CONFIG_FILE_GLOBS: &str = "/etc/mfs/*.cfg /etc/mfs/chunk-mounts /etc/mfs/*/*.cfg \
+pub const CONFIG_FILE_GLOBS: &str = "/etc/mfs/*.cfg /etc/mfs/chunk-mounts /etc/mfs/guarded-mounts /etc/mfs/*/*.cfg \
                                      /etc/mfs-*/mfschunkserver.cfg /etc/drbd.conf /etc/drbd.d/* \
                                      /etc/keepalived/*.conf /etc/mfs-*.conf /etc/modules-load.d/*drbd* \
                                      /etc/modules-load.d/mfsctl* /etc/hosts";

@@ -35,6 +35,9 @@ pub struct VolumeSide {
     pub kernel_log: Vec<String>,
     /// How the data was read, as text for the operator.
     pub read_method: String,
+    /// The token that this side's mounts present, or `-` before its first rewind. `None` if it is
+    /// not known.
+    pub mount_token: Option<String>,
     /// Why the data could not be read.
     pub read_error: Option<String>,
     /// The KiB needed to save this side's metadata on the node, and the KiB that are free for it.
@@ -176,6 +179,7 @@ pub fn parse_volume_side(output: &str) -> Result<VolumeSide, FactError> {
                 parse_metadata_summary(value)
                     .ok_or_else(|| FactError::new(NAME, "name, version and id", line))?,
             ),
+            "mount_token" => side.mount_token = Some(value.to_owned()),
             "room" => {
                 side.save_space_kib = Some(
                     parse_needed_and_free(value)

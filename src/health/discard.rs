@@ -56,6 +56,13 @@ pub fn assess_discard(kept: &VolumeSide, discarded: &VolumeSide) -> DiscardVerdi
     }
 }
 
+/// Returns whether the kept side may admit the mounts of the discarded one. It does not if a forced
+/// failover has already given one side another mount token.
+pub fn may_share_mounts(kept: &VolumeSide, discarded: &VolumeSide) -> bool {
+    let tokens = kept.mount_token.as_ref().zip(discarded.mount_token.as_ref());
+    tokens.is_none_or(|(kept, discarded)| kept == discarded)
+}
+
 /// Returns the verdict that follows from the metadata, or `None` if the discarded copy shows none,
 /// or only metadata that is too old to be compared change by change.
 fn compare_metadata(kept: &VolumeSide, discarded: &VolumeSide) -> Option<DiscardVerdict> {

@@ -35,6 +35,9 @@ pub struct ForcedFailoverAssessment {
     pub older_data: bool,
     /// Whether mfsmaster does not start on this node until the tail of memory commit is given up.
     pub awaits_tail: bool,
+    /// Whether a witness or this node has recorded that the peer continued alone.
+    #[serde(skip)]
+    pub has_peer_served_alone: bool,
     /// The known facts for the operator, one per line.
     pub known: Vec<String>,
     /// What could not be determined, one item per line.
@@ -47,6 +50,11 @@ impl ForcedFailoverAssessment {
     /// Returns whether the failover needs `--use-outdated-data`.
     pub fn lacks_changes(&self) -> bool {
         self.older_data || self.awaits_tail
+    }
+
+    /// Returns whether nothing proves that this node has every acknowledged change.
+    pub fn may_lose_changes(&self) -> bool {
+        self.lacks_changes() || self.force_level != ForceLevel::Claim
     }
 
     /// Adds that `node` does not start mfsmaster without the tail, for the HA agent's `reason`.
@@ -170,6 +178,7 @@ pub fn assess_forced_failover(
         force_level,
         older_data,
         awaits_tail: false,
+        has_peer_served_alone: older_data || peer_continued_alone || votes.held_by_peer > 0,
         known,
         unknown,
         loss,

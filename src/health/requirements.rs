@@ -34,6 +34,9 @@ pub const BLOCKING_CHECKS: [CheckName; 6] = [
 const MIN_FREE_MIB: u64 = 200;
 /// mfsmaster allocates 210 MB for an empty file system, and so does the trial of its configuration.
 const MIN_MASTER_MEMORY_MIB: u64 = 512;
+/// What an mfschunkserver without any chunk occupies, and what the system needs beside them.
+const CHUNKSERVER_MEMORY_MIB: u64 = 150;
+const SYSTEM_MEMORY_MIB: u64 = 100;
 /// What the kernel leaves of 768 MiB, with which semodule is known to work.
 const MIN_SEMODULE_MEMORY_MIB: u64 = 700;
 const MAX_CLOCK_DIFFERENCE_SECS: f64 = 2.0;
@@ -247,6 +250,22 @@ fn check_machine(
             &fix,
         );
     }
+
+    // The kernel would kill the chunkserver that runs already.
+    let chunkservers = node.chunkservers().count() as u64;
+    let needed_mib = SYSTEM_MEMORY_MIB + chunkservers * CHUNKSERVER_MEMORY_MIB;
+    if chunkservers > 1 && system.memory >> 20 < needed_mib {
+        add(
+            CheckName::Memory,
+            true,
+            format!(
+                "the node has {} MiB of memory for {}",
+                system.memory >> 20,
+                crate::plural::format_count(chunkservers, "chunkserver")
+            ),
+            &format!("give it at least {needed_mib} MiB, or fewer instances"),
+        );
+    }
     unmet
 }
 
@@ -434,7 +453,8 @@ pub fn check_clocks(offsets: &BTreeMap<String, RangeInclusive<f64>>) -> Option<U
 mod tests {
     use super::*;
     use crate::fact::requirements::Route;
-    use crate::step::testing::reference_cluster;
+    use crate::inventory::parse_inventory_text;
+    use crate::step::testing::{INSTANCE_NODE, inventory_with_node3, reference_cluster};
 
     type Change = fn(&mut SystemFacts, &mut RequirementFacts);
 
@@ -456,6 +476,21 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn a_second_chunkserver_needs_memory_of_its_own() {
+        let text = inventory_with_node3(INSTANCE_NODE);
+        let cluster = parse_inventory_text("instances", &text).unwrap().cluster;
+        let is_blocked = |name: &str, memory_mib: u64| {
+            let system = SystemFacts { memory: memory_mib << 20, ..SystemFacts::default() };
+            let unmet = check_machine(cluster.node(name).unwrap(), &system, &Default::default());
+            unmet.iter().any(|unmet| unmet.name == CheckName::Memory && unmet.blocks)
+        };
+
+        assert!(is_blocked("node3", 320));
+        assert!(!is_blocked("node3", 500));
+        assert!(!is_blocked("node4", 320));
     }
 
     #[test]

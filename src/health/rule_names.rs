@@ -72,6 +72,7 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
         "Checks that memory commit works if `ha.durability` is `memory`, and that no master waits \
          for the last changes from its peer.",
     ),
+    ("stale-mounts", "Checks that the master refuses no mount from before changes were given up."),
     ("master-answers", "Checks that the MooseFS master answers queries and serves clients."),
     (
         "security-fixes",

@@ -21,6 +21,7 @@ pub mod scheduler;
 pub mod security_fixes;
 pub mod settings;
 mod shared;
+pub mod stale_mounts;
 pub mod storage;
 pub mod versions;
 pub mod volume_space;

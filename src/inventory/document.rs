@@ -39,7 +39,7 @@ pub struct InventoryDocument {
     pub ipmap_at: SourcePosition,
     pub tenants: Vec<RawTenant>,
     pub notify: NotifyConfig,
-    pub jobs: Option<JobSchedules>,
+    pub jobs: JobSchedules,
     pub jobs_at: SourcePosition,
     pub groups: Vec<NodeGroup>,
     pub nodes: Vec<RawNode>,
@@ -149,9 +149,12 @@ impl InventoryDocument {
             .key("tenants", "tenants, each with its own directory, export and mounts")
             .list(("tenant", None), "a tenant", RawTenant::read);
         let tenants = tenants.unwrap_or_default();
+        let save_frequency =
+            moosefs.as_ref().and_then(|moosefs| moosefs.master.get("METADATA_SAVE_FREQ"));
+        let saves_hourly = save_frequency.is_none_or(|setting| setting.value == "1");
         let jobs = f
             .key("jobs", "backups, checks and snapshots that the nodes run on a schedule")
-            .section("jobs", |f| JobSchedules::read(f, &tenants));
+            .section("jobs", |f| JobSchedules::read(f, &tenants, saves_hourly));
         Self {
             name: name.unwrap_or_default(),
             vip,
@@ -172,7 +175,7 @@ impl InventoryDocument {
             ipmap: ipmap.unwrap_or_default(),
             ipmap_at: f.position_of("ipmap"),
             tenants,
-            jobs: f.get("jobs").map(|_| jobs),
+            jobs,
             jobs_at: f.position_of("jobs"),
             notify: f
                 .key("notify", "recipients of alerts about failovers and faults")

@@ -3,7 +3,7 @@
 use jobs::{BackupTask, CopyTask, Job, JobRunner, JobTask, Schedule};
 use moosefs::metadata::sha256_hex;
 
-use super::model::{BackupSchedule, Cluster, DEFAULT_JOBS_PORT, Node, NodeRole, SnapshotSchedule};
+use super::model::{BackupSchedule, Cluster, Node, NodeRole, SnapshotSchedule};
 
 impl SnapshotSchedule {
     pub fn snapshot_job_name(&self) -> String {
@@ -52,7 +52,7 @@ impl Cluster {
             }
         }
 
-        if let Some(verify) = self.jobs.as_ref().and_then(|jobs| jobs.verify.as_ref()) {
+        if let Some(verify) = &self.jobs.verify {
             let rate = verify.rate.bytes_per_second();
             let resync_rate = self.drbd.resync_rate.bytes_per_second();
             add(
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     pub fn backup_schedule(&self) -> Option<&BackupSchedule> {
-        self.jobs.as_ref()?.backup.as_ref()
+        self.jobs.backup.as_ref()
     }
 
     pub fn stores_backups(&self, node: &Node) -> bool {
@@ -131,6 +131,6 @@ impl Cluster {
 
     /// Returns the port on which the masters read the results of jobs.
     pub fn jobs_port(&self) -> u16 {
-        self.jobs.as_ref().map_or(DEFAULT_JOBS_PORT, |jobs| jobs.port)
+        self.jobs.port
     }
 }

@@ -151,6 +151,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         } else {
             &[FUSE_MODULE]
         });
+        add(&[MOUNT_GUARD_SCRIPT, MOUNT_GUARD_UNIT_FILE, GUARDED_MOUNTS]);
         node.mounts.iter().for_each(|mount| add(&[&mount_options_path(mount)]));
     }
     files.into_iter().collect()
@@ -161,6 +162,9 @@ pub fn managed_units(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut units = BTreeSet::from_iter(boot_units(cluster, node));
     if node.has_role(NodeRole::Chunkserver) {
         units.insert(CHUNKSERVER_UNIT.to_owned());
+    }
+    if node.has_role(NodeRole::Client) {
+        units.insert(MOUNT_GUARD_UNIT.to_owned());
     }
     if node.has_role(NodeRole::Master) {
         let mut add = |names: &[&str]| units.extend(names.iter().map(|name| (*name).to_owned()));

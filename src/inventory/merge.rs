@@ -194,7 +194,7 @@ pub fn effective_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -
 /// Returns the nodes that store scheduled backups: those that the inventory names, or else both
 /// masters and the first two other servers.
 pub fn effective_backup_nodes(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -> Vec<String> {
-    let Some(backup) = doc.jobs.as_ref().and_then(|jobs| jobs.backup.as_ref()) else {
+    let Some(backup) = &doc.jobs.backup else {
         return Vec::new();
     };
     if let Some(written) = &backup.written_nodes {

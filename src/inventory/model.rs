@@ -43,7 +43,7 @@ pub use moosefs::{
 pub use mount::{CLIENT_PORT, ClientMount, MountForm};
 pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
 pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
-pub use schedules::{BackupSchedule, DEFAULT_JOBS_PORT, JobSchedules, SnapshotSchedule};
+pub use schedules::{BackupSchedule, JobSchedules, SnapshotSchedule};
 use serde::Serialize;
 pub use share::{ExportRule, Rack, TopologyEntry};
 pub use ssh::NodeSshConfig;
@@ -109,9 +109,7 @@ pub struct Cluster {
     pub ipmap: Vec<IpMapSection>,
     pub tenants: Vec<Tenant>,
     pub notify: NotifyConfig,
-    /// `None` if the inventory has no `jobs` section.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub jobs: Option<JobSchedules>,
+    pub jobs: JobSchedules,
     /// The node names of each group, for selectors. The settings of the groups are already merged
     /// into the nodes.
     #[serde(skip_serializing_if = "IndexMap::is_empty")]
@@ -275,7 +273,7 @@ impl Cluster {
         );
         all.extend(self.notify.secrets());
         all.extend(self.vip.command.as_ref().map(|command| command.run.clone()));
-        all.extend(self.jobs.as_ref().and_then(|jobs| jobs.backup.as_ref()?.after.clone()));
+        all.extend(self.jobs.backup.as_ref().and_then(|backup| backup.after.clone()));
         all.extend(self.snapshot_schedules().filter_map(|snapshot| snapshot.after.clone()));
         all.extend(self.repositories.secrets());
         all.retain(|s| !s.expose().is_empty());
@@ -283,7 +281,7 @@ impl Cluster {
     }
 
     pub fn snapshot_schedules(&self) -> impl Iterator<Item = &SnapshotSchedule> {
-        self.jobs.iter().flat_map(|jobs| &jobs.snapshots)
+        self.jobs.snapshots.iter()
     }
 
     /// Returns the master's `DATA_PATH`, such as `/data/drbd/mfs`.

@@ -8,6 +8,13 @@ use super::rule::{self, InputProblem};
 /// The option with which mfsmount mounts the meta file system.
 pub const META_OPTION: &str = "mfsmeta";
 
+/// The options with which a mount waits for its master for ever, and still gets an error from a full
+/// cluster or a lost chunk.
+pub const HARD_OPTIONS: [&str; 3] =
+    ["mfsioretries=1000000000", "mfserroronnospace", "mfserroronlostchunk"];
+/// The option for an mfsmount without those errors. It waits for about a quarter of an hour.
+pub const LONG_WAIT_OPTION: &str = "mfsioretries=100";
+
 /// The form of a mount's line in fstab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -96,6 +103,16 @@ pub fn is_implied_option(name: &str) -> bool {
     option_properties(name).contains(&Implied)
 }
 
+/// Returns whether mfsctl adds this option to a mount that does not set it.
+pub fn is_default_wait(option: &str) -> bool {
+    HARD_OPTIONS.contains(&option) || option == LONG_WAIT_OPTION
+}
+
+/// Returns an option without its value.
+pub fn option_name(option: &str) -> &str {
+    option.split_once('=').map_or(option, |(name, _)| name)
+}
+
 /// Returns whether a mount option gives a password.
 pub fn gives_password(name: &str) -> bool {
     option_properties(name).contains(&Password)
@@ -109,10 +126,14 @@ pub fn flag_for_option(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Removes the options that only matter at boot from an fstab line.
-pub fn strip_boot_options(line: &str) -> String {
-    let at_boot = SPECIAL_OPTIONS.iter().filter(|(_, properties)| properties.contains(&BootOnly));
-    at_boot.fold(line.to_owned(), |line, (name, _)| line.replace(&format!(",{name}"), ""))
+/// Removes the options from an fstab line that do not justify unmounting a mount which is in use: those
+/// that only matter at boot, and the default waits.
+pub fn strip_deferred_options(line: &str) -> String {
+    let is_deferred =
+        |option: &str| is_default_wait(option) || option_properties(option).contains(&BootOnly);
+    let strip =
+        |field: &str| Vec::from_iter(field.split(',').filter(|o| !is_deferred(o))).join(",");
+    Vec::from_iter(line.split(' ').map(strip)).join(" ")
 }
 
 /// Rejects an option that mfsctl manages itself, that fstab cannot represent, or that would make a
@@ -121,7 +142,7 @@ pub fn strip_boot_options(line: &str) -> String {
 /// # Errors
 /// The error names the option but never its value, which may be a secret.
 pub fn check_mount_option(option: &str, form: MountForm) -> Result<(), InputProblem> {
-    let name = option.split('=').next().unwrap_or_default();
+    let name = option_name(option);
     let fault = |message: String, fix: &str| Err(InputProblem::new(message, fix));
     if let Some(Managed(instead)) = option_properties(name).first() {
         return fault(format!("mount option {name} cannot be set here"), instead);

@@ -32,10 +32,10 @@ pub fn resolve_cluster(
         (0..merged.len()).filter(|at| merged[*at].has_role(NodeRole::Master)).collect();
     let priorities = merge::effective_priorities(doc, &merged);
     let mut jobs = doc.jobs.clone();
-    if let Some(backup) = jobs.as_mut().and_then(|jobs| jobs.backup.as_mut()) {
+    if let Some(backup) = &mut jobs.backup {
         backup.nodes = merge::effective_backup_nodes(doc, &merged);
     }
-    for snapshot in jobs.iter_mut().flat_map(|jobs| &mut jobs.snapshots) {
+    for snapshot in &mut jobs.snapshots {
         snapshot.after_node =
             merge::effective_copy_node(snapshot, &merged).map(|node| node.name().to_owned());
     }

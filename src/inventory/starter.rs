@@ -311,8 +311,19 @@ impl StarterInventory {
         }
     }
 
+    /// Returns the chunkserver that also becomes a metalogger, so that the newest changes survive the
+    /// loss of both masters. Returns `None` if another node is one already.
+    fn choose_further_metalogger(&self) -> Option<&String> {
+        let mut others = self.chunkservers.iter().chain(&self.clients);
+        if others.any(|node| node.roles.contains(&NodeRole::Metalogger)) {
+            return None;
+        }
+        self.chunkservers.first().map(|node| &node.name)
+    }
+
     /// Renders the entries of `nodes`, one per line.
     fn render_nodes(&self) -> String {
+        let third_copy = self.choose_further_metalogger();
         let mut text = String::new();
         for (nodes, default_roles) in [
             (&self.masters, "master, metalogger"),
@@ -322,11 +333,14 @@ impl StarterInventory {
             for StarterNode { name, address, roles, extra_keys, .. } in nodes {
                 let address =
                     address.map(|address| format!("address: {address}, ")).unwrap_or_default();
-                let roles = if roles.is_empty() {
+                let mut roles = if roles.is_empty() {
                     default_roles.to_owned()
                 } else {
                     NodeRole::format_list(roles)
                 };
+                if third_copy == Some(name) {
+                    roles.push_str(", metalogger");
+                }
                 let extra_keys: String = extra_keys.iter().map(|key| format!(", {key}")).collect();
                 let _ = writeln!(text, "  {name}: {{{address}roles: [{roles}]{extra_keys}}}");
             }
@@ -339,6 +353,24 @@ impl StarterInventory {
 mod tests {
     use super::*;
     use crate::inventory::parse_inventory_text;
+
+    #[test]
+    fn a_new_inventory_has_one_metalogger_outside_the_masters() {
+        let node =
+            |number| StarterNode::new(format!("node{number}"), Ipv4Addr::new(172, 16, 0, number));
+        let starter = StarterInventory {
+            masters: vec![node(1), node(2)],
+            chunkservers: vec![node(3), node(4)],
+            ..StarterInventory::default()
+        };
+
+        let text = starter.render(&[generate_secret(), generate_secret(), generate_secret()]);
+        let cluster = parse_inventory_text("new", &text).unwrap().cluster;
+        assert_eq!(
+            Vec::from_iter(cluster.names_with_role(NodeRole::Metalogger)),
+            ["node1", "node2", "node3"]
+        );
+    }
 
     /// Returns the network and the path of each export that the rendered inventory has.
     fn rendered_exports(starter: &StarterInventory) -> Vec<String> {

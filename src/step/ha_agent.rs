@@ -4,6 +4,7 @@
 pub mod alerts;
 pub mod fence_test;
 pub mod installation;
+pub mod rewind;
 pub mod split_brain;
 pub mod switchover;
 

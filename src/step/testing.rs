@@ -164,6 +164,14 @@ impl Default for StepFixture {
 }
 
 impl StepFixture {
+    /// Returns the reference cluster with all scheduled jobs turned off.
+    pub fn without_jobs() -> Self {
+        let mut world = Self::new();
+        world.cluster.jobs.backup = None;
+        world.cluster.jobs.verify = None;
+        world
+    }
+
     /// Creates the reference cluster with unprovisioned nodes.
     pub fn new() -> Self {
         Self::for_cluster(reference_cluster())

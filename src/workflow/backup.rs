@@ -85,6 +85,7 @@ pub fn create_backup(
     let _ = state_dir().map(|state| destination.record_backup(&state, &cluster.name, &path));
 
     let mut problems = manifest.degraded.clone();
+    problems.extend(missing_disk.is_some().then(|| "its disk seems to be missing".to_owned()));
     let removed = request
         .keep
         .map_or(Ok(Vec::new()), |keep| prune_backups(&mut operation, &store, keep, &path))
@@ -94,9 +95,10 @@ pub fn create_backup(
         });
 
     if path.canonicalize().is_ok_and(|path| mounts.is_on_cluster_file_system(cluster, &path)) {
-        report::print_message(
-            "warning: the backup is on this MooseFS, and cannot be read when its metadata is lost: \
-             choose another disk with --to",
+        problems.push(
+            "the backup is on this MooseFS, and cannot be read when its metadata is lost: choose \
+             another disk with --to"
+                .to_owned(),
         );
     }
 

@@ -11,7 +11,9 @@ use crate::engine::program::run_without_installing;
 use crate::error::{Error, Result};
 use crate::fact::HostFacts;
 use crate::fact::volume_side::{VolumeSide, parse_volume_side};
-use crate::health::discard::{DiscardVerdict, assess_discard, explain_not_serving};
+use crate::health::discard::{
+    DiscardVerdict, assess_discard, explain_not_serving, may_share_mounts,
+};
 use crate::health::split_brain::diagnose_split_brain;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::report::{self, split_brain::render_side_comparison, table};
@@ -70,6 +72,12 @@ pub fn assess_peer_volume(
         print_sides(operation, &sides);
     }
     Ok(verdict)
+}
+
+/// Returns whether `kept` may admit mounts that its peer has served.
+pub fn may_admit_mounts_of_peer(operation: &mut Operation, kept: &Node) -> bool {
+    let sides = read_sides(operation, [kept, operation.cluster.peer(kept)]);
+    may_share_mounts(&sides[0], &sides[1])
 }
 
 /// Refuses to let `kept` continue without the HA agent if its peer has changes that it lacks.

@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn copy_is_outdated_until_every_reachable_master_has_its_checksum() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         let text = world.cluster.source.render_without_secrets().unwrap();
         let is_outdated =
             |world: &StepFixture| is_inventory_copy_outdated(&world.cluster, &world.state);

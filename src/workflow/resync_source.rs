@@ -19,6 +19,7 @@ use crate::step::ha_agent::switchover::ForceLevel;
 use crate::step::storage::drbd::may_have_data;
 use crate::step::{ClusterState, facts_of, is_primary};
 use crate::workflow::operation::Operation;
+use crate::workflow::rewind::REMOUNT_NOTICE;
 
 /// A master whose data would become authoritative, although nothing proves that it is the newest.
 pub struct UnverifiedResyncSource {
@@ -76,7 +77,7 @@ pub fn check_resync_source(
     let warning = format!(
         "{replaced} receives the metadata of {survivor}, which becomes authoritative, and mfsctl \
          cannot tell whether {replaced} had newer metadata (`mfsctl restore-meta --list` shows \
-         other copies). May be lost: {loss}"
+         other copies). May be lost: {loss}; {REMOUNT_NOTICE}"
     );
     Ok(Some(UnverifiedResyncSource { survivor: survivor.clone(), warning }))
 }

@@ -20,7 +20,7 @@ use crate::provisioning::{
     convert, guides, interrupted, inventory_changes, readme, reference, renamed_nodes,
     source_build,
 };
-use crate::recovery::{backup, lost_site, only_copy, power_cut, restore, volume};
+use crate::recovery::{backup, losses, lost_site, only_copy, power_cut, restore, volume};
 use crate::runner::group::ScenarioGroup;
 use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade, system_upgrade};
 use crate::{LabScenario, chaos};
@@ -236,6 +236,8 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("restore", SMALL, &[restore::SETUP]).isolated(restore::SCENARIOS),
     ScenarioGroup::new("restore-from-metalogger", SMALL, &[START, restore::CORE_RESTORE_SCENARIOS])
         .in_every_command(),
+    ScenarioGroup::new("client-losses", SMALL, &[START, losses::CLIENT_SCENARIOS]),
+    ScenarioGroup::new("master-losses", SMALL, &[START, losses::MASTER_SCENARIOS]),
     ScenarioGroup::new("restore-sources", SMALL, &[restore::SETUP])
         .isolated(restore::sources::SCENARIOS),
     ScenarioGroup::new("restore-damage", SMALL, &[restore::SETUP])

@@ -63,7 +63,7 @@ const ACCEPTED_FINDINGS: &[(u32, Extent, &str)] = &[
         Line(r#"case $seen in *" ""#),
         "the mount point is quoted by itself, between two quoted texts",
     ),
-    (2163, Line(r#"export "$1" "$2""#), "the arguments are assignments, `NAME=VALUE`"),
+    (2163, Line(r#"do export "$1""#), "the arguments are assignments, `NAME=VALUE`"),
     (
         2317,
         Script("mounted && { answers ||"),

@@ -7,7 +7,7 @@
 use core::ffi::CStr;
 
 /// The environment variable with the path of the control file. Without that file, mfsmaster's
-/// library changes nothing.
+/// library postpones no flush.
 ///
 /// The library maps the file, and holds a POSIX lock on it for as long as the daemon runs.
 pub const CONTROL_FILE_VARIABLE: &CStr = c"MFS_GROUP_COMMIT";
@@ -15,6 +15,18 @@ pub const CONTROL_FILE_VARIABLE: &CStr = c"MFS_GROUP_COMMIT";
 pub const PROGRAM_VARIABLE: &CStr = c"MFS_NODE_PROGRAM";
 /// The environment variable with the master's port for clients, which a recovery needs.
 pub const CLIENT_PORT_VARIABLE: &CStr = c"MFS_CLIENT_PORT";
+
+/// The environment variable with the directory of the next two. Without it, mfsmaster's library
+/// refuses no mount.
+pub const MOUNTS_DIRECTORY_VARIABLE: &CStr = c"MFS_MOUNTS";
+/// The file with the metadata ID and the mount token, each as 8 bytes in big-endian order.
+pub const MOUNT_TOKEN_FILE: &CStr = c"token";
+/// The directory with an empty file for each address from which a mount was refused. Its
+/// modification time is that of the last refusal.
+pub const STALE_MOUNTS_DIRECTORY: &str = "stale";
+/// The type of the packet that refuses a mount. mfsmount logs it, and `mfs-mount-guard` looks for
+/// that line.
+pub const STALE_MOUNT_REPLY: u32 = u32::from_be_bytes(*b"STAL");
 
 /// The number of 64-bit words in the control file, including spare ones. They are in the machine's
 /// byte order.

@@ -4,6 +4,7 @@
 //! something, so one flush covers all changes that mfsmaster has made in the meantime. Start with the
 //! module `batch` and `docs/develop/group-commit.md`. With memory commit, the standby's confirmation
 //! takes the place of that flush: see the module `sender` and `docs/develop/memory-commit.md`.
+//! The module `mounts` refuses the mounts of a history that was given up.
 //!
 //! mfschunkserver's library holds each acknowledgement back until its chunk is flushed. Start with
 //! the module [`chunks`] and `docs/develop/chunk-commit.md`.
@@ -22,6 +23,8 @@ mod batch;
 #[cfg(not(mfsmaster))]
 pub mod chunks;
 pub mod control;
+#[cfg(not(mfschunkserver))]
+mod mounts;
 mod operations;
 mod sender;
 #[allow(unsafe_code)]

@@ -5,6 +5,8 @@
 
 pub mod file;
 pub mod mapping;
+#[cfg(not(mfschunkserver))]
+pub mod mounts_directory;
 #[cfg(not(mfsmaster))]
 pub mod process;
 pub mod socket;
@@ -21,7 +23,7 @@ use self::file::{File, O_RDONLY, O_RDWR};
 use self::mapping::MappedTail;
 use crate::control::{
     CLIENT_PORT_VARIABLE, CONTROL_FILE_VARIABLE, CONTROL_WORDS, ControlField,
-    FLUSHED_LENGTH_ATTRIBUTE, PROGRAM_VARIABLE,
+    FLUSHED_LENGTH_ATTRIBUTE, MOUNTS_DIRECTORY_VARIABLE, PROGRAM_VARIABLE,
 };
 use crate::tail::{BATCH_HEADER_BYTES, MAX_CONFIRMED_BYTES, SharedTail, TailField};
 
@@ -268,7 +270,13 @@ pub fn increase_counter(field: ControlField, amount: u64) {
 
 /// Removes the library's variables from the environment, so that no other program inherits them.
 pub fn clear_environment() {
-    for name in [c"LD_PRELOAD", CONTROL_FILE_VARIABLE, PROGRAM_VARIABLE, CLIENT_PORT_VARIABLE] {
+    for name in [
+        c"LD_PRELOAD",
+        CONTROL_FILE_VARIABLE,
+        MOUNTS_DIRECTORY_VARIABLE,
+        PROGRAM_VARIABLE,
+        CLIENT_PORT_VARIABLE,
+    ] {
         // SAFETY: The name is terminated, and the process has no other thread that could read the
         // environment.
         unsafe { unsetenv(name.as_ptr()) };

@@ -6,11 +6,20 @@
 
 use core::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 
-use crate::batch;
-use crate::system::{self, export, fileno, original, original_write};
+use core::slice;
+
+use crate::system::{self, export, fileno, mounts_directory, original, original_write};
+use crate::{batch, mounts};
 
 /// A `FILE` of stdio.
 type Stream = *mut c_void;
+
+/// A `struct iovec`.
+#[repr(C)]
+struct IoPart {
+    data: *mut u8,
+    size: usize,
+}
 
 // SAFETY: The loader calls the entries of this section before `main`, and they may ignore its
 // arguments.
@@ -27,6 +36,7 @@ extern "C" fn on_load() {
 
     system::map_control_file();
     system::lock_control_file();
+    mounts_directory::open();
     system::clear_environment();
 }
 
@@ -48,7 +58,6 @@ macro_rules! commit_before {
 }
 
 commit_before! { batch::commit_before_send:
-    fn writev(fd: c_int, parts: *const c_void, count: c_int) -> isize;
     fn send(fd: c_int, data: *const c_void, size: usize, flags: c_int) -> isize;
     fn sendto(fd: c_int, data: *const c_void, size: usize, flags: c_int, address: *const c_void, address_size: c_uint) -> isize;
     fn sendmsg(fd: c_int, message: *const c_void, flags: c_int) -> isize;
@@ -66,6 +75,30 @@ commit_before! { batch::flush:
 }
 
 export! {
+    unsafe extern "C" fn read(fd: c_int, data: *mut u8, size: usize) -> isize {
+        // SAFETY: The original has this signature, and has filled as many bytes as it returns.
+        unsafe {
+            let count = original!(read: fn(c_int, *mut u8, usize) -> isize)(fd, data, size);
+            if count > 0 && !mounts::on_received(fd, slice::from_raw_parts_mut(data, count.cast_unsigned())) {
+                return 0;
+            }
+            count
+        }
+    }
+
+    unsafe extern "C" fn writev(fd: c_int, parts: *const IoPart, count: c_int) -> isize {
+        batch::commit_before_send();
+
+        // SAFETY: The original has this signature. mfsmaster passes one part for each packet, in
+        // memory that it has allocated.
+        unsafe {
+            for part in (0..count as isize).map(|index| &*parts.offset(index)).filter(|part| part.size > 0) {
+                mounts::on_sending(fd, slice::from_raw_parts_mut(part.data, part.size));
+            }
+            original!(writev: fn(c_int, *const IoPart, c_int) -> isize)(fd, parts, count)
+        }
+    }
+
     unsafe extern "C" fn write(fd: c_int, data: *const c_void, size: usize) -> isize {
         // A signal handler wakes the main loop with one byte. It may have interrupted a line or a
         // flush, so it must leave the batch alone.

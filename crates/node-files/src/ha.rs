@@ -33,3 +33,7 @@ pub fn state_files() -> impl Iterator<Item = &'static NodeFile> {
     .into_iter()
     .flatten()
 }
+
+/// The name of an empty file in a view of the data directory, whose changelog may lack changes that
+/// were acknowledged from memory.
+pub const LOST_TAIL_FILE: &str = "changelog.lost-tail";

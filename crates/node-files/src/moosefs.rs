@@ -61,6 +61,12 @@ declare_files! {
     MOUNT_OPTIONS = "/etc/mfs/mounts/*.cfg", Clients, Secret, WithCluster;
     /// Loads FUSE at boot, because not every system creates its device in time.
     FUSE_MODULE = "/etc/modules-load.d/mfsctl-fuse.conf", Clients, Text, WithCluster;
+    /// Protects unmounted mount points, and replaces stale mounts.
+    MOUNT_GUARD_SCRIPT = "/usr/local/sbin/mfs-mount-guard", Clients, Program, WithCluster;
+    /// Runs that script.
+    MOUNT_GUARD_UNIT_FILE = "/etc/systemd/system/mfs-mount-guard.service", Clients, Text, WithCluster;
+    /// The mount points that it guards, one per line.
+    GUARDED_MOUNTS = "/etc/mfs/guarded-mounts", Clients, Text, WithCluster;
     /// Holds the temporary mount through which mfsctl creates the tenants' directories.
     ADMIN_DIR = "/run/mfsctl-admin", Clients, Tree, WithHa;
     /// That mount, whose name marks a session as mfsctl's own.

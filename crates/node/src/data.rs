@@ -8,6 +8,7 @@ pub mod drbd_verify;
 pub mod memory_commit;
 pub mod metadata;
 pub mod preload;
+pub mod rewind;
 pub mod space;
 pub mod start;
 pub mod volume_view;

@@ -12,6 +12,7 @@ mod monitors;
 pub mod real_mfsmaster;
 mod sandbox;
 mod scheduler;
+mod stale_mounts;
 mod start;
 mod steps;
 mod warm;

@@ -23,6 +23,7 @@ use crate::playbook::plan::{ClusterPlan, HostPlan, HostStage, PlannedStep};
 use crate::playbook::{PlaybookStage, StageSelector};
 use crate::report;
 use crate::step::ha_agent::switchover::{AcceptedLosses, ForceLevel, end_quorum_wait_actions};
+use crate::step::lifecycle::restore::spare_metalogger_action;
 use crate::step::{self, ClusterState, StepOutcome};
 use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::{masters_hint, require_master};
@@ -30,6 +31,7 @@ use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, t
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::resync_source::query_witness_votes;
+use crate::workflow::rewind::{REMOUNT_NOTICE, report_stale_mounts};
 use crate::workflow::switchover::SwitchoverDirection;
 use crate::workflow::switchover::verify::{SwitchoverStatus, check_target_serves};
 
@@ -66,7 +68,10 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     }
 
     let assessment = query_votes_and_assess(&mut operation, args, direction, facts)?;
-    let plan = plan_forced_failover(&cluster, args, node, &assessment, is_waiting);
+    let mut plan = plan_forced_failover(&cluster, args, node, &assessment, is_waiting);
+    if assessment.may_lose_changes() {
+        add_metalogger_stage(&mut plan, &cluster, &snapshot.state, &operation.run_id);
+    }
     print_assessment_and_plan(&operation, args, node, peer, &assessment, &plan);
     if args.change.dry_run {
         return Ok(());
@@ -75,7 +80,8 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     confirm_forced_failover(&mut operation, args, node, peer, &assessment)?;
     operation.journal_start()?;
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
-    apply_forced_failover(&mut operation, args, direction, &plan)
+    let is_rewind = assessment.may_lose_changes() && !args.keep_mounts;
+    apply_forced_failover(&mut operation, args, direction, &plan, is_rewind)
 }
 
 /// Queries the witnesses, and assesses the risks of promoting the target, which has these `facts`.
@@ -114,6 +120,14 @@ fn query_votes_and_assess(
         assessment.add_awaited_tail(&node.name, reason);
     } else if args.use_outdated_data && cluster.ha.durability == Durability::Memory {
         assessment.add_possibly_lost_tail(&node.name);
+    }
+
+    if args.keep_mounts && assessment.has_peer_served_alone {
+        let message = format!("--keep-mounts: {} may have served alone", peer.name);
+        return Err(Error::refused(message).hint("leave the flag out"));
+    }
+    if assessment.may_lose_changes() && !args.keep_mounts {
+        assessment.known.push(REMOUNT_NOTICE.to_owned());
     }
     Ok(assessment)
 }
@@ -306,6 +320,7 @@ fn plan_forced_failover(
     let losses = AcceptedLosses {
         older_data: assessment.older_data,
         tail: assessment.awaits_tail || args.use_outdated_data,
+        keeps_mounts: args.keep_mounts,
     };
     let (actions, undo) = if is_waiting {
         (end_quorum_wait_actions(assessment.force_level, losses), Vec::new())
@@ -332,6 +347,41 @@ fn plan_forced_failover(
         hosts,
         notes: Vec::new(),
     }
+}
+
+/// Makes the reachable metaloggers save their copies before the promotion. They delete the changes
+/// that the new master lacks.
+fn add_metalogger_stage(
+    plan: &mut ClusterPlan,
+    cluster: &Cluster,
+    state: &ClusterState,
+    run_id: &str,
+) {
+    let stage = PlaybookStage {
+        id: "keep".to_owned(),
+        title: "The metaloggers' copies are saved".to_owned(),
+        on: StageSelector::Metaloggers,
+        ..PlaybookStage::default()
+    };
+
+    let metaloggers = cluster.nodes_with_role(NodeRole::Metalogger);
+    for node in metaloggers.filter(|node| step::facts_of(state, &node.name).is_some()) {
+        let outcome = StepOutcome::Actions(vec![spare_metalogger_action(node, run_id)]);
+        let steps = vec![PlannedStep { name: "metalogger-keep", outcome }];
+        let saving = HostStage { id: stage.id.clone(), steps, undo: Vec::new() };
+
+        match plan.hosts.iter_mut().find(|host| host.node == node.name) {
+            Some(host) => host.stages.insert(0, saving),
+            None => plan.hosts.push(HostPlan {
+                node: node.name.clone(),
+                unknown: None,
+                stages: vec![saving],
+            }),
+        }
+    }
+
+    plan.stages[0].after.push(stage.id.clone());
+    plan.stages.insert(0, stage);
 }
 
 /// Prints what is known, what is not known, what may be lost, and the plan. JSON is printed only
@@ -424,6 +474,7 @@ fn apply_forced_failover(
     args: &FailoverArgs,
     direction: SwitchoverDirection,
     plan: &ClusterPlan,
+    is_rewind: bool,
 ) -> Result<()> {
     let SwitchoverDirection { from: peer, to: node, .. } = direction;
     let PromotionAttempt { results, needs_consent } =
@@ -459,8 +510,11 @@ fn apply_forced_failover(
 
     let result = RunResult::from(outcome);
     finish_run(operation, &RunRecord::new(result, &results), |operation| {
+        let has_rewound = is_rewind && outcome == SwitchoverStatus::Done;
+        let stale_mounts = has_rewound.then(|| report_stale_mounts(operation));
         let document = json!({
             "run": operation.run_id,
+            "stale_mounts": stale_mounts.unwrap_or_default(),
             "result": result,
             "to": node.name,
             "without": peer.name,
@@ -591,6 +645,7 @@ mod tests {
                 force: true,
                 dead,
                 use_outdated_data: false,
+                keep_mounts: false,
             };
 
             let facts = |name: &str| {

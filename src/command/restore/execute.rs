@@ -194,6 +194,7 @@ impl RestoreRun {
         let base = transfer(choice.base)?;
         let extension = choice.extension.map(transfer).transpose()?;
 
+        self.restoring.is_rewind = [confirmed, &choice].iter().any(|c| c.loss.needs_acceptance());
         self.restoring.build = MetadataBuildSpec {
             metadata_files: choice.metadata,
             base,

@@ -11,6 +11,7 @@ use crate::report;
 use crate::step::lifecycle::restore::restore_work_dir;
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RERUN_HINT, RunReport, finish_run};
+use crate::workflow::rewind;
 
 const OTHER_SOURCE_HINT: &str = "to use another source, name it with --from";
 
@@ -32,6 +33,9 @@ pub fn finish_restore(
     finish_run(operation, &RunRecord::new(result, &restore.results), |operation| {
         let outcome = outcome?;
         let restoring = &restore.restoring;
+        if restoring.is_rewind && matches!(outcome, RestoreOutcome::Serving(_)) {
+            rewind::report_stale_mounts(operation);
+        }
         let copies = restore_work_dir(&restoring.run_id);
         let stopped = run::format_stop_reasons(&restore.results).join("\n");
         let checks =

@@ -15,11 +15,11 @@ use crate::playbook::plan::PlanScope;
 use crate::report;
 use crate::step::lifecycle::rebuild::{VolumeRebuild, has_volume};
 use crate::step::{ClusterState, RunOptions, is_primary};
-use crate::workflow::discard::{assess_peer_volume, is_live_replica};
+use crate::workflow::discard::{assess_peer_volume, is_live_replica, may_admit_mounts_of_peer};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::finish_convergence;
 use crate::workflow::rebuild::{self, require_reachable_masters};
-use crate::workflow::{change, nodes};
+use crate::workflow::{change, nodes, rewind};
 
 /// Saves and erases the node's volume if DRBD cannot use it, and then provisions the node.
 pub fn rebuild_node(context: &CommandContext, args: &NodeRebuildArgs) -> Result<()> {
@@ -170,7 +170,15 @@ fn erase_and_provision(
     // volume that DRBD was replicating to can be read only now.
     let state = operation.observe_hosts(&cluster.names_with_role(NodeRole::Master));
     require_standby(cluster, &state, node)?;
-    assess_standby_volume(operation, &state, node, args)?;
+    let verdict = assess_standby_volume(operation, &state, node, args)?;
+
+    let kept = cluster.peer(node);
+    if matches!(verdict, DiscardVerdict::Unsafe(_)) && may_admit_mounts_of_peer(operation, kept) {
+        if !rewind::refuse_present_mounts(operation, &state, &kept.name, results)? {
+            return Err(Error::failed(format!("{} still admits stale mounts", kept.name)));
+        }
+        rewind::report_stale_mounts(operation);
+    }
 
     rebuild::apply_stages(operation, &hosts, &["erase"], options, results)?;
     rebuild::provision_masters(operation, &[], results)

@@ -14,7 +14,7 @@ use crate::report::format;
 use crate::step::ha_agent::split_brain::side_backup_kind;
 use crate::step::{ClusterState, RunOptions, SideBackup};
 use crate::workflow::operation::{self, Operation};
-use crate::workflow::saved_copy;
+use crate::workflow::{rewind, saved_copy};
 
 /// Stages that demote and save the discarded side. They run before its copy is downloaded.
 const SAVE_STAGES: &[&str] = &["hold", "let-go", "save"];
@@ -30,6 +30,8 @@ pub struct SplitBrainResolution {
     playbook: Playbook,
     pub options: RunOptions,
     pub results: HostResults,
+    /// Whether the kept side must refuse the present mounts, because some may be the other side's.
+    pub is_rewind: bool,
     /// The saved files of the discarded side: `NODE:DIRECTORY`, the local directory, and their size
     /// in bytes.
     pub copy: Option<(String, PathBuf, u64)>,
@@ -45,7 +47,14 @@ impl SplitBrainResolution {
             operator: operation::operator_identity(),
             ..RunOptions::default()
         };
-        Self { playbook, options, results: HostResults::new(), copy: None, image: None }
+        Self {
+            playbook,
+            options,
+            results: HostResults::new(),
+            is_rewind: false,
+            copy: None,
+            image: None,
+        }
     }
 
     /// Plans the given stages of the `split-brain` playbook, or all if `stages` is empty, for both
@@ -123,7 +132,18 @@ impl SplitBrainResolution {
         }
 
         let state = operation.observe_hosts(&operation.cluster.names_with_role(NodeRole::Master));
-        self.apply_stages(operation, &state, DISCARD_STAGES)
+        let kept = self.options.surviving_master.clone().unwrap_or_default();
+        if self.is_rewind
+            && !rewind::refuse_present_mounts(operation, &state, &kept, &mut self.results)?
+        {
+            return Ok(false);
+        }
+
+        let succeeded = self.apply_stages(operation, &state, DISCARD_STAGES)?;
+        if succeeded && is_loss_accepted {
+            rewind::report_stale_mounts(operation);
+        }
+        Ok(succeeded)
     }
 
     /// Releases the hold that this run set, so that the master pair continues as before.

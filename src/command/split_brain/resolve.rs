@@ -7,7 +7,7 @@ use super::{backup, print_sides, probe_both_sides};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::volume_side::VolumeSide;
-use crate::health::discard::assess_discard;
+use crate::health::discard::{assess_discard, may_share_mounts};
 use crate::health::split_brain::{ReplicationDiagnosis, SplitBrainReport, diagnose_split_brain};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook;
@@ -18,6 +18,7 @@ use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts};
 use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::require_master;
 use crate::workflow::operation::Operation;
+use crate::workflow::rewind::REMOUNT_NOTICE;
 
 /// Repair a split brain: keep one side, discard the changes of the other
 ///
@@ -145,6 +146,10 @@ pub fn run_split_brain_resolve(
         &diagnosis,
         saved_as,
     );
+    resolution.is_rewind = loss.is_some() && may_share_mounts(kept, discarded);
+    if resolution.is_rewind {
+        report::print_message(&format!("{} restarts its mfsmaster; {REMOUNT_NOTICE}", args.keep));
+    }
     if args.dry_run {
         report::record_planned_steps(&operation.render_plan(&plan, false));
         return Ok(());

@@ -28,7 +28,6 @@ const REQUEST_NAMES: &[(u32, &str)] = &[
     (408, "FUSE_GETATTR"),
     (410, "FUSE_SETATTR"),
     (418, "FUSE_MKDIR"),
-    (422, "FUSE_RMDIR"),
     (428, "FUSE_READDIR"),
     (432, "FUSE_READ_CHUNK"),
     (436, "FUSE_WRITE_CHUNK_END"),

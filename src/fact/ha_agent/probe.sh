@@ -15,6 +15,8 @@ fi
 for fact in wish health why space tight minority state-error vip-command-error; do
   if [ -r "/run/mfs-ha/$fact" ] && read -r value <"/run/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
+# A stale mount tries again every few seconds.
+find /run/mfs-ha/mounts/stale -type f -newermt '8 seconds ago' -printf 'stale-mount %f\n' 2>/dev/null | sort
 # A lease is void once another version is installed, because an older one does not renew it.
 if [ -r /run/mfs-ha/lease ] && read -r until wrapper program </run/mfs-ha/lease; then
   read -r now _ </proc/uptime

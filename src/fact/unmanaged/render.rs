@@ -241,7 +241,7 @@ pub fn render_inventory(
          name: {}\n\
          vip: {{address: {}, prefix: {}, name: {}}}\n\n\
          masters:\n  vg: {}\n  lv: {}\n  mount_point: {mount_point}\n\n\
-         drbd:\n  resource: {}\n  device: {}\n  port: {port}\n  protocol: {}\n  cram_hmac_alg: \
+         drbd:\n  resource: {}\n  device: {}\n  port: {port}\n  protocol: C\n  cram_hmac_alg: \
          {}\n  secret: {}\n\
          {}\n\
          moosefs:\n  version: \"{}\"\n  auth: {}\n  data_dir: {}\n",
@@ -253,7 +253,6 @@ pub fn render_inventory(
         volume.1,
         resource.name,
         resource.device.as_deref().unwrap_or_default(),
-        resource.protocol.unwrap_or('C'),
         resource.algorithm.as_deref().unwrap_or("sha1"),
         resource.secret.as_ref().map_or_else(|| yaml_string(drbd_secret), yaml_secret),
         resource

@@ -76,7 +76,7 @@ fn find_active_master(machines: &[UnmanagedMachine]) -> Result<&UnmanagedMachine
 
 /// Returns the active master's DRBD resource, preferring one that is mounted. Fails if there is
 /// none, or if it has more than two machines.
-fn find_drbd_resource(active: &UnmanagedMachine) -> Result<DrbdResourceConfig, String> {
+pub fn find_drbd_resource(active: &UnmanagedMachine) -> Result<DrbdResourceConfig, String> {
     let resources = ha_config::parse_drbd_resources(&drbd_config_text(active));
     let includes_active = |r: &&DrbdResourceConfig| r.hosts.iter().any(|h| h.name == active.name());
     let is_mounted = |r: &&DrbdResourceConfig| {

@@ -32,6 +32,11 @@ super::entries! {
         "Bring back the other master, or the network between them. If it is lost for good, \
          `mfsctl failover --force --promote NODE --dry-run` shows how to continue without those \
          changes.";
+    STALE_MOUNTS: Warning "stale-mounts", "the master refuses mounts from before changes were lost",
+        "These mounts may hold inode numbers that now belong to other files. Their programs wait, \
+         or get errors.",
+        "On each of these machines, force the mount off and mount it again, as `mfsctl docs \
+         after changes were lost` shows. The mounts of the inventory do that by themselves.";
     WARM_REPLAY_FAILED: Warning "warm-replay-failed",
         "mfsmaster on the standby refused to replay a change",
         "The standby is cold. Crash recovery replays the same change and may fail too. The risk \

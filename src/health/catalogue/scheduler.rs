@@ -40,6 +40,6 @@ super::entries! {
     JOBS_UNSCHEDULED: Notice "jobs-unscheduled", "the inventory schedules no backups",
         "DRBD copies every mistake to both masters. Only a backup has an earlier state of the \
          metadata.",
-        "Add `jobs: {backup: hourly, verify: monthly}` to the inventory, and run `mfsctl \
+        "Set `jobs: {backup: hourly}` in the inventory, and run `mfsctl \
          provision`. If you create backups in another way, set `jobs: {external_backups: true}`.";
 }

@@ -7,6 +7,7 @@ use moosefs::metadata::{
     ChangeRange, ChangeStamp, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind,
     RestoreCandidate,
 };
+use node_files::ha::LOST_TAIL_FILE;
 use serde::Serialize;
 
 use super::history::{NewestKnownChange, shows_history_extent, version_after_last_change};
@@ -51,13 +52,15 @@ pub(super) fn find_unread_changes(
             .then(|| format!("{} of the {}", newest.name, source.describe_location()))
     };
 
+    let lost_tail = |source: &RestoreSource| {
+        source.contents.as_ref().ok()?.file(LOST_TAIL_FILE)?;
+        Some("the last changes of memory commit".to_owned())
+    };
+
+    let mut volumes = sources.iter().filter(|source| source.kind == RestoreSourceKind::Volume);
     let unread_side = evidence.unread_side.as_ref().map(|node| format!("the volume on {node}"));
-    unread_side.or_else(|| {
-        sources
-            .iter()
-            .filter(|source| source.kind == RestoreSourceKind::Volume)
-            .find_map(unread_changelog)
-    })
+    unread_side
+        .or_else(|| volumes.find_map(|volume| unread_changelog(volume).or(lost_tail(volume))))
 }
 
 /// Returns what a restore from `chosen` loses: the known later changes, or an unknown number if it

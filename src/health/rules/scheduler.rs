@@ -13,12 +13,8 @@ use crate::inventory::model::NodeRole;
 /// without backups.
 pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
     let expected = "every job succeeds on schedule";
-    if !report
-        .inventory
-        .jobs
-        .as_ref()
-        .is_some_and(|jobs| jobs.backup.is_some() || jobs.external_backups)
-    {
+    let jobs = &report.inventory.jobs;
+    if jobs.backup.is_none() && !jobs.external_backups {
         findings.add(
             &scheduler::JOBS_UNSCHEDULED,
             CLUSTER,
@@ -169,7 +165,7 @@ mod tests {
 
     #[test]
     fn other_jobs_do_not_hide_a_missing_backup_schedule() {
-        for jobs in ["{}", "{verify: monthly}"] {
+        for jobs in ["{backup: never}", "{backup: no, verify: monthly}"] {
             let report =
                 ClusterReport { inventory: reference_cluster_with_jobs(jobs), ..healthy_report() };
             assert_eq!(finding_ids(&report), ["jobs-unscheduled"]);
@@ -199,7 +195,7 @@ mod tests {
     fn a_stopped_timer_and_an_inventory_without_jobs_are_reported() {
         let mut report = report_with_backup(0, 0);
         report.set_unit("node1", UNITS[0], "inactive");
-        report.inventory.jobs = None;
+        report.inventory.jobs.backup = None;
         assert_eq!(finding_ids(&report), ["jobs-stopped", "jobs-unscheduled"]);
     }
 }

@@ -9,7 +9,7 @@ use crate::fact::unmanaged::draft::{
     DraftNode, InventoryDraft, WebMonitorReach, setting_difference_name,
 };
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
-use crate::fact::unmanaged::roles::detect_roles;
+use crate::fact::unmanaged::roles::{detect_roles, find_drbd_resource};
 use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::layout::chunkserver::default_data_dir;
 use crate::inventory::layout::storage::FSTAB;
@@ -17,7 +17,7 @@ use crate::inventory::model::{
     ChunkDisk, ClientMount, Cluster, DaemonSettings, ExportRule, IpMapSection, Node, NodeRole,
     TopologyEntry,
 };
-use crate::inventory::mount_option::{META_OPTION, is_implied_option};
+use crate::inventory::mount_option::{META_OPTION, is_default_wait, is_implied_option};
 use crate::inventory::password::password_digest;
 use crate::inventory::secret::Secret;
 use crate::step::config::fstab::find_managed_entry;
@@ -51,6 +51,7 @@ pub fn note_inventory_differences(
     if let Some(master) = machines.iter().find(|machine| machine.daemon("mfsmaster").is_some()) {
         let file = (master, master.config_path("mfsmaster"));
         collector.settings(file, MooseFsDaemon::Master, &draft.master, &cluster.moosefs.master);
+        collector.drbd_protocol(master, cluster);
     }
 
     for node in &cluster.nodes {
@@ -106,6 +107,20 @@ impl DifferenceCollector<'_> {
             _ => "mfsmaster has another AUTH_CODE than moosefs.auth",
         };
         self.add(setting_difference_name(MooseFsDaemon::Master, "AUTH_CODE"), observation.into());
+    }
+
+    fn drbd_protocol(&mut self, master: &UnmanagedMachine, cluster: &Cluster) {
+        let Ok(resource) = find_drbd_resource(master) else { return };
+        let running = resource.protocol.unwrap_or('C');
+        let planned = cluster.drbd.protocol;
+
+        if running != planned {
+            let observation = format!(
+                "DRBD uses protocol {running}, and the inventory has {planned}; only with C does a \
+                 failover lose no change"
+            );
+            self.add("drbd:protocol".to_owned(), observation);
+        }
     }
 
     fn web_monitor(&mut self, running: WebMonitorReach, cluster: &Cluster) {
@@ -306,7 +321,7 @@ fn mounts<'a>(mounts: &'a [ClientMount], fstab: &str) -> ItemsByKey<'a> {
             .options
             .iter()
             .map(String::as_str)
-            .filter(|o| !is_implied_option(o) && *o != META_OPTION);
+            .filter(|o| !is_implied_option(o) && !is_default_wait(o) && *o != META_OPTION);
         let options = Vec::from_iter(BTreeSet::from_iter(options)).join(",");
         let description = format!("{}:{} {options}", mount.port, mount.folder);
         (mount.path.as_str(), description, mount.password.as_ref())

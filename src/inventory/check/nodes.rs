@@ -458,7 +458,7 @@ pub fn check_ports(
     diagnostics: &mut DiagnosticCollector,
 ) {
     let witnesses: HashSet<&str> = witnesses.iter().map(String::as_str).collect();
-    let snapshots = doc.jobs.iter().flat_map(|jobs| &jobs.snapshots);
+    let snapshots = doc.jobs.snapshots.iter();
     let copy_nodes = snapshots.filter_map(|snapshot| merge::effective_copy_node(snapshot, nodes));
     let mut job_nodes: HashSet<String> = copy_nodes.map(|node| node.name().to_owned()).collect();
     job_nodes.extend(merge::effective_backup_nodes(doc, nodes));
@@ -526,12 +526,8 @@ pub fn check_ports(
         if witnesses.contains(node.name()) || node.has_role(NodeRole::Master) {
             take(doc.ha.values.witness_port, "witness", doc.ha.port_at, diagnostics);
         }
-        if let Some(jobs) = doc
-            .jobs
-            .as_ref()
-            .filter(|_| node.has_role(NodeRole::Master) || job_nodes.contains(node.name()))
-        {
-            take(jobs.port, "jobs", doc.jobs_at, diagnostics);
+        if node.has_role(NodeRole::Master) || job_nodes.contains(node.name()) {
+            take(doc.jobs.port, "jobs", doc.jobs_at, diagnostics);
         }
     }
 }

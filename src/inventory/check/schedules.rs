@@ -31,7 +31,7 @@ pub fn check_schedules(
     names: &NodesByName<'_>,
     diagnostics: &mut DiagnosticCollector,
 ) {
-    let Some(jobs) = &doc.jobs else { return };
+    let jobs = &doc.jobs;
     if let Some(backup) = &jobs.backup {
         let written = backup.written_nodes.as_deref().unwrap_or_default();
         check_node_references(written, "jobs.backup.nodes", names, diagnostics);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn only_requested_jobs_are_scheduled() {
+    fn backups_and_verification_are_scheduled_unless_turned_off() {
         let describe = |jobs| {
             parse(jobs)
                 .unwrap()
@@ -216,9 +216,11 @@ mod tests {
                 .map(|job| format!("{} {}", job.key(), job.schedule))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(describe("{}"), [""; 0]);
+        assert_eq!(describe("{}"), describe("{backup: hourly, verify: monthly}"));
+        assert_eq!(describe("{backup: never, verify: never}"), [""; 0]);
+        assert_eq!(describe("{external_backups: true}"), ["verify monthly 1 02:40"]);
         assert_eq!(
-            describe("{backup: {test_restore: never}}"),
+            describe("{backup: {test_restore: never}, verify: never}"),
             ["backup@m1 hourly", "backup@m2 hourly", "backup@c hourly"]
         );
         assert_eq!(
@@ -236,7 +238,8 @@ mod tests {
     fn snapshots_are_copied_by_the_first_other_server_or_the_named_node() {
         let copy_job = |keys: &str| {
             let jobs = format!("{{snapshots: [{{path: /a, schedule: daily, keep: 2{keys}}}]}}");
-            parse(&jobs).unwrap().scheduled_jobs().get(1).map(jobs::Job::key)
+            let jobs = parse(&jobs).unwrap().scheduled_jobs();
+            jobs.iter().map(jobs::Job::key).find(|key| key.starts_with("copy-"))
         };
 
         assert_eq!(copy_job(""), None);

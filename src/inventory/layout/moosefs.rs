@@ -25,6 +25,7 @@ pub const VOLUME_REPLACED_DIR: &str = ".mfsctl-restore";
 pub const MASTER_UNIT: &str = "moosefs-master.service";
 pub const METALOGGER_UNIT: &str = "moosefs-metalogger.service";
 pub const CHUNKSERVER_UNIT: &str = "moosefs-chunkserver.service";
+pub const MOUNT_GUARD_UNIT: &str = "mfs-mount-guard.service";
 
 /// The web monitor up to 4.57.6: a CGI server.
 pub const CGI_UNIT: &str = "moosefs-cgiserv.service";

@@ -8,7 +8,7 @@ use crate::inventory::keys::SectionSchema;
 use crate::inventory::value::schedule::parse_schedule;
 use crate::inventory::value::{ParsedValue, ValueError, ValueErrorKind, ValueResult};
 
-pub const DEFAULT_JOBS_PORT: u16 = 9480;
+const DEFAULT_JOBS_PORT: u16 = 9480;
 const MAX_KEPT_COPIES: u16 = 1000;
 /// Leaves room for the suffix of a snapshot's name within MooseFS's limit of 255 bytes.
 const MAX_SNAPSHOT_NAME_BYTES: usize = 230;
@@ -70,18 +70,21 @@ pub struct SnapshotSchedule {
 }
 
 impl JobSchedules {
-    /// Reads the `jobs` section.
-    pub fn read(f: &mut FieldReader<'_, '_>, tenants: &[RawTenant]) -> Self {
+    /// Reads the `jobs` section. `saves_hourly` says whether mfsmaster saves its metadata as often as
+    /// scheduled backups need.
+    pub fn read(f: &mut FieldReader<'_, '_>, tenants: &[RawTenant], saves_hourly: bool) -> Self {
         let backup = f
-            .key("backup", "metadata backups on the nodes: a schedule, or a mapping")
-            .warn_if_empty("no backup is created")
+            .key(
+                "backup",
+                "metadata backups on the nodes: a schedule, or a mapping; default hourly",
+            )
             .section_or_shorthand(("backup", Some("schedule")), BackupSchedule::read);
         let verify = f
             .key(
                 "verify",
-                "DRBD's online verification of the metadata volume: a schedule, or a mapping",
+                "DRBD's online verification of the metadata volume: a schedule, or a mapping; \
+                 default monthly",
             )
-            .warn_if_empty("the volume is not verified")
             .section_or_shorthand(("verify", Some("schedule")), VerifySchedule::read);
 
         let snapshots = f.key("snapshots", "snapshots of directories or tenants").list(
@@ -89,12 +92,18 @@ impl JobSchedules {
             "a snapshot",
             |f| SnapshotSchedule::read(f, tenants),
         );
+        let external_backups = f
+            .key(
+                "external_backups",
+                "you back up the metadata in another way, so an omitted `backup` is off; default false",
+            )
+            .bool()
+            .unwrap_or(false);
+        let has_backups = f.get("backup").is_some() || (saves_hourly && !external_backups);
+
         Self {
-            backup: f.get("backup").and(backup),
-            external_backups: f
-                .key("external_backups", "you back up the metadata in another way; default false")
-                .bool()
-                .unwrap_or(false),
+            backup: if has_backups { backup } else { None },
+            external_backups,
             verify,
             snapshots: snapshots.unwrap_or_default(),
             port: f
@@ -165,17 +174,14 @@ impl BackupSchedule {
 impl VerifySchedule {
     fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
         let schedule = f
-            .required_key("schedule", "when the volume is verified, e.g. monthly")
+            .key("schedule", "when the volume is verified; default monthly")
             .schedule_or_never(Schedule::MONTHLY);
         let rate = f
             .key("rate", "maximum average rate of a verification; default 10MiB per second")
             .read_with(ValueShape::Rate, |reader, tree, label| {
                 Some(reader.read_value(tree, label, TransferRate::parse)?.value)
             });
-        Some(Self {
-            schedule: f.get("schedule").and(schedule)?,
-            rate: rate.unwrap_or_else(|| TransferRate::from_mib(10)),
-        })
+        Some(Self { schedule: schedule?, rate: rate.unwrap_or_else(|| TransferRate::from_mib(10)) })
     }
 }
 

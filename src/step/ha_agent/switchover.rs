@@ -183,6 +183,8 @@ pub struct AcceptedLosses {
     pub older_data: bool,
     /// The tail of memory commit, if a start of mfsmaster waits for it.
     pub tail: bool,
+    /// Whether the operator asserts that the peer has served nothing alone, so that no mount is stale.
+    pub keeps_mounts: bool,
 }
 
 /// Returns the action that lets mfsmaster start without the awaited tail. It is skipped if no start
@@ -206,15 +208,18 @@ pub fn query_awaited_tail_action() -> HostAction {
 
 /// Returns the action that overrides the witnesses as far as `force_level` says, or `None` if the
 /// HA agent gets the votes by itself.
-fn seize_votes_action(force_level: ForceLevel, accept_older_data: bool) -> Option<HostAction> {
+fn seize_votes_action(force_level: ForceLevel, losses: AcceptedLosses) -> Option<HostAction> {
     let seize = [ha_layout::HA_SCRIPT, "seize", "THE-PEER-IS-DEAD"];
     match force_level {
-        ForceLevel::Claim => accept_older_data.then(|| HostAction::run("acquire quorum", seize)),
+        ForceLevel::Claim => losses.older_data.then(|| HostAction::run("acquire quorum", seize)),
         ForceLevel::Seize => {
             Some(HostAction::run("acquire quorum by taking the dead peer's votes", seize))
         }
         ForceLevel::WithoutWitnesses => {
-            let argv = seize.into_iter().chain(["WITHOUT-WITNESSES"]);
+            let argv = seize
+                .into_iter()
+                .chain(["WITHOUT-WITNESSES"])
+                .chain(losses.keeps_mounts.then_some("KEEP-MOUNTS"));
             Some(HostAction::run("continue without witnesses", argv))
         }
     }
@@ -225,7 +230,8 @@ fn seize_votes_action(force_level: ForceLevel, accept_older_data: bool) -> Optio
 pub fn end_quorum_wait_actions(force_level: ForceLevel, losses: AcceptedLosses) -> Vec<HostAction> {
     let give_up_tail = losses.tail.then(give_up_tail_action);
     let resume = HostAction::run("resume automatic failover", [ha_layout::HA_SCRIPT, "unhold"]);
-    seize_votes_action(force_level, false).into_iter().chain(give_up_tail).chain([resume]).collect()
+    let seize = seize_votes_action(force_level, AcceptedLosses { older_data: false, ..losses });
+    seize.into_iter().chain(give_up_tail).chain([resume]).collect()
 }
 
 /// Returns the actions with which a node takes over from a peer that is gone, and the actions that
@@ -274,7 +280,7 @@ pub fn forced_failover_actions(
         wait_until_elected(Duration::from_secs(election_timeout)),
     ];
 
-    actions.extend(seize_votes_action(force_level, losses.older_data));
+    actions.extend(seize_votes_action(force_level, losses));
     if losses.older_data {
         actions.push(HostAction::run(
             "mark this side's older data as up to date",
@@ -375,7 +381,7 @@ mod tests {
     fn the_tail_is_given_up_only_with_consent_after_the_quorum_and_if_it_is_awaited() {
         let cluster = StepFixture::new().cluster;
         let both_plans = |tail| {
-            let losses = AcceptedLosses { older_data: false, tail };
+            let losses = AcceptedLosses { tail, ..AcceptedLosses::default() };
             let (promotion, _) = forced_failover_actions(&cluster, ForceLevel::Seize, losses);
             [promotion, end_quorum_wait_actions(ForceLevel::Seize, losses)]
         };

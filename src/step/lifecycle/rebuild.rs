@@ -139,7 +139,13 @@ fn stop_actions(
     let role = if rebuild.is_standby_only { "standby" } else { "any" };
     let command = rebuild_command(view, storage, ["stop", role]);
     let stop = HostAction::run("stop the HA agent, and take DRBD down", command);
-    vec![stop.with_timeout(RESTORE_STEP_TIMEOUT)]
+    let stop = stop.with_timeout(RESTORE_STEP_TIMEOUT);
+    if !rebuild.skips_image {
+        return vec![stop];
+    }
+
+    // Without an image, only the archive keeps the volume's other files.
+    vec![stop.require("tar is installed", script_command::<&str>("command -v tar", &[]))]
 }
 
 /// Returns the actions that save the volume's files, and a block image if that fails.
@@ -205,4 +211,28 @@ fn plan_finish(view: &StepView) -> StepOutcome {
             .clears_marker(VOLUME_REBUILD_MARKER)
     });
     StepOutcome::from_actions(finish.into_iter().collect(), "no rebuild is in progress")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::testing::{StepFixture, render_outcome};
+
+    #[test]
+    fn a_rebuild_without_an_image_needs_tar_before_it_stops_anything() {
+        let stop = STEPS.iter().find(|step| step.name == "rebuild-stop").unwrap();
+
+        for skips_image in [false, true] {
+            let mut world = StepFixture::new();
+            world.options.rebuild = Some(VolumeRebuild {
+                run_id: "run".to_owned(),
+                erased: ["node2".to_owned()].into(),
+                is_standby_only: true,
+                skips_image,
+            });
+
+            let plan = render_outcome(&world.plan("node2", stop.plan));
+            assert_eq!(plan.contains("tar is installed"), skips_image, "{plan}");
+        }
+    }
 }

@@ -12,7 +12,7 @@ use crate::fact::file::FileFact;
 use crate::fact::node_program::metadata_command;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
-use crate::inventory::model::{Cluster, NodeRole};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::moosefs::daemon::{CHECK_NO_MASTER_RUNS, script_command};
 use crate::step::moosefs::metalogger;
 use crate::step::rollback;
@@ -142,6 +142,8 @@ pub struct MetadataRestore {
     /// For a repair of the volume, the metadata version that mfsmaster served before the repair.
     pub served_version: Option<u64>,
     pub build: MetadataBuildSpec,
+    /// Whether changes are or may be lost, so that every client must mount again.
+    pub is_rewind: bool,
     /// The nodes whose metalogger copy the build needs.
     pub required_copies: BTreeSet<String>,
 }
@@ -274,23 +276,24 @@ fn metalogger_backup_actions(view: &StepView, restore: &MetadataRestore) -> Vec<
     let copy_mode =
         if restore.required_copies.contains(&view.node.name) { "still-or-none" } else { "spare" };
     vec![directory_backup_action(
-        restore,
+        &restore.run_id,
         moosefs_layout::metalogger_dir(view.node),
         "metalogger",
         copy_mode,
     )]
 }
 
+/// Returns the action that copies a metalogger's directory for a run that does not need the copy. A
+/// later restore lists it.
+pub fn spare_metalogger_action(node: &Node, run_id: &str) -> HostAction {
+    directory_backup_action(run_id, moosefs_layout::metalogger_dir(node), "metalogger", "spare")
+}
+
 /// Returns the action that copies `dir` to `name` in the restore's working directory. `copy_mode`
 /// is `still-or-none` for a required copy of a directory that may be empty, or `spare` for a copy
 /// that may be skipped.
-fn directory_backup_action(
-    restore: &MetadataRestore,
-    dir: &str,
-    name: &str,
-    copy_mode: &str,
-) -> HostAction {
-    let work_dir = restore_work_dir(&restore.run_id);
+fn directory_backup_action(run_id: &str, dir: &str, name: &str, copy_mode: &str) -> HostAction {
+    let work_dir = restore_work_dir(run_id);
     HostAction::run(
         format!("copy {dir} to {work_dir}/{name}"),
         metadata_command(&["keep", &work_dir, dir, name, copy_mode]),
@@ -323,7 +326,12 @@ fn open_volume_actions(view: &StepView, _: &MetadataRestore) -> Vec<HostAction> 
 
 /// Returns the action that copies the master's data directory into the restore's working directory.
 fn volume_backup_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
-    vec![directory_backup_action(restore, &view.cluster.data_path(), "volume", "still-or-none")]
+    vec![directory_backup_action(
+        &restore.run_id,
+        &view.cluster.data_path(),
+        "volume",
+        "still-or-none",
+    )]
 }
 
 /// Returns the action that builds the restored metadata in a scratch directory.
@@ -361,10 +369,15 @@ fn install_metadata_actions(view: &StepView, restore: &MetadataRestore) -> Vec<H
         metadata_command(&arguments),
     )
     .with_timeout(RESTORE_STEP_TIMEOUT);
-    vec![action.require(
-        "paused, Primary, mounted, and no mfsmaster runs",
-        script_command::<&str>(CHECK_READY_TO_INSTALL, &[]),
-    )]
+
+    let mark = restore.is_rewind.then(|| ha_agent::rewind::mark_volume_action(view.cluster));
+    let require_ready = |action: HostAction| {
+        action.require(
+            "paused, Primary, mounted, and no mfsmaster runs",
+            script_command::<&str>(CHECK_READY_TO_INSTALL, &[]),
+        )
+    };
+    mark.into_iter().chain([action]).map(require_ready).collect()
 }
 
 /// Returns the action that unmounts the volume and demotes this node to Secondary.
@@ -488,6 +501,7 @@ mod tests {
             target: "node1".into(),
             is_resumed: false,
             served_version: None,
+            is_rewind: false,
             build,
             required_copies: ["node2".to_owned()].into(),
         };

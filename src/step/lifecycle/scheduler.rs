@@ -144,8 +144,7 @@ fn build_config(view: &StepView) -> JobsConfig {
         None => is_master,
     });
 
-    let makes_snapshots =
-        is_master && cluster.jobs.as_ref().is_some_and(|jobs| !jobs.snapshots.is_empty());
+    let makes_snapshots = is_master && !cluster.jobs.snapshots.is_empty();
     let expose = |secret: &Option<Secret>| secret.as_ref().map(|secret| secret.expose().to_owned());
     let [export_password, vip_export_password] =
         find_snapshot_exports(&cluster.exports, [view.node.address, cluster.vip.address])
@@ -270,7 +269,7 @@ mod tests {
             (&world, "node1"),
             (&world, "node3"),
             (&world, "node4"),
-            (&StepFixture::new(), "node1"),
+            (&StepFixture::without_jobs(), "node1"),
         ] {
             assert!(matches!(world.plan(node, plan_jobs), StepOutcome::Unchanged(_)), "{node}");
         }

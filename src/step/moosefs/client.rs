@@ -6,6 +6,7 @@
 //! master and connect later, so a boot without a master neither hangs nor loses the mount.
 
 mod entry;
+mod guard;
 mod mount;
 mod state;
 
@@ -36,6 +37,11 @@ pub const STEPS: &[StepDefinition] = &[
         name: "client-files",
         description: "First mounts of MooseFS in fstab",
         plan: plan_client_files,
+    },
+    StepDefinition {
+        name: "mount-guard",
+        description: "Unmounted mount points accept no writes, and stale mounts are replaced",
+        plan: |view| guard::plan_mount_guard(view).into(),
     },
     StepDefinition {
         name: "client-mounts",
@@ -125,9 +131,10 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
 
     actions.extend(options_file_actions(view)?);
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
-    let mounted: Vec<String> = fstab.lines().map(mount_option::strip_boot_options).collect();
-    let is_there =
-        |entry: &FstabEntry| mounted.contains(&mount_option::strip_boot_options(&entry.to_line()));
+    let mounted: Vec<String> = fstab.lines().map(mount_option::strip_deferred_options).collect();
+    let is_there = |entry: &FstabEntry| {
+        mounted.contains(&mount_option::strip_deferred_options(&entry.to_line()))
+    };
 
     // Both forms of a line produce the same mount.
     let differs = |mount: &ClientMount| {

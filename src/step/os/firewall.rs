@@ -237,7 +237,7 @@ mod tests {
     /// Returns a cluster without witnesses whose node3 has nothing open in the nftables chain
     /// `chain`.
     fn fixture_with_nftables(chain: &str) -> StepFixture {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses.clear();
         world.facts_mut("node3").firewall.backend = FirewallBackend::Nftables(chain.into());
         world
@@ -254,8 +254,17 @@ mod tests {
     }
 
     #[test]
+    fn a_backup_node_admits_the_masters_to_its_job_results() {
+        let cluster = StepFixture::new().cluster;
+
+        let openings =
+            format_openings(&required_openings(&cluster, cluster.node("node3").unwrap()));
+        assert!(openings.ends_with("9480/tcp from 172.16.0.41, 9480/tcp from 172.16.0.42"));
+    }
+
+    #[test]
     fn each_role_gets_its_openings() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses = vec!["node4".into()];
         let openings_of = |node: &str| {
             format_openings(&required_openings(&world.cluster, world.cluster.node(node).unwrap()))
@@ -277,7 +286,7 @@ mod tests {
 
     #[test]
     fn the_witness_port_is_open_between_the_masters_without_witnesses() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses.clear();
 
         let openings = required_openings(&world.cluster, world.cluster.node("node1").unwrap());
@@ -294,7 +303,7 @@ mod tests {
 
     #[test]
     fn firewalld_gets_runtime_and_permanent_rules_once() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.facts_mut("node1").firewall = FirewallFacts {
             backend: FirewallBackend::Firewalld("public".into()),
             runtime_rules: zone_listing("", &[]),
@@ -353,7 +362,7 @@ mod tests {
 
     #[test]
     fn zone_that_accepts_everything_is_unchanged() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         let all = vec!["trusted (active)".to_owned(), "  target: ACCEPT".to_owned()];
         world.facts_mut("node1").firewall = FirewallFacts {
             backend: FirewallBackend::Firewalld("trusted".into()),
@@ -365,7 +374,7 @@ mod tests {
 
     #[test]
     fn source_zone_takes_precedence_over_interface_zone() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses.clear();
         let open = |world: &mut StepFixture, internal: &str, public: &str| {
             let text = format!(
@@ -423,7 +432,7 @@ mod tests {
 
     #[test]
     fn firewall_no_changes_nothing_and_reports_the_commands() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.cluster.firewall = false;
         world.facts_mut("node3").firewall = FirewallFacts {
             backend: FirewallBackend::Ufw,
@@ -438,7 +447,7 @@ mod tests {
 
     #[test]
     fn ufw_rules_are_planned_from_its_status() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         let status = |lines: &[&str]| FirewallFacts {
             backend: FirewallBackend::Ufw,
             runtime_rules: lines.iter().map(|l| (*l).to_owned()).collect(),
@@ -473,7 +482,7 @@ mod tests {
     /// administrators.
     #[test]
     fn port_restricted_to_the_nodes_is_not_opened_further() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses.clear();
         let mut check = |keeper: FirewallBackend, now: Vec<String>, enough: bool| {
             let kept = if matches!(keeper, FirewallBackend::Firewalld(_)) {
@@ -603,7 +612,7 @@ mod tests {
 
     #[test]
     fn the_peer_reaches_the_metalogger_port_without_a_metalogger_role() {
-        let mut world = StepFixture::new();
+        let mut world = StepFixture::without_jobs();
         world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
         let openings = format_openings(&required_openings(
             &world.cluster,

@@ -15,7 +15,6 @@ use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy, duri
 /// for everybody.
 const PERMANENT_FINDINGS: &[&str] = &[
     "witnesses-few",
-    "jobs-unscheduled",
     "protocol-open",
     "meta-export-open",
     "root-export-open",

@@ -15,7 +15,6 @@ use crate::monitoring::remedies::apply_remedy;
 /// holds files with goal 2.
 pub const PERMANENT_FINDINGS: &[&str] = &[
     "witnesses-few",
-    "jobs-unscheduled",
     "protocol-open",
     "meta-export-open",
     "root-export-open",

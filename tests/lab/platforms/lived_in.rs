@@ -147,7 +147,6 @@ pub const SCENARIOS: &[LabScenario] = &[
             w,
             &[
                 "witnesses-few",
-                "jobs-unscheduled",
                 "protocol-open",
                 "meta-export-open",
                 "root-export-open",

@@ -51,6 +51,22 @@ pub const SCENARIOS: &[LabScenario] = &[
         run_as_operator(w, &accepted, 180).assert_exit(0);
         w.sh("node6", "[ ! -e /root/errors ]");
     }),
+    ("an_asynchronous_protocol_becomes_c", |w| {
+        on_masters(
+            w,
+            "sed -i 's/protocol C; sndbuf-size 1M;/protocol A;/' /etc/drbd.d/global_common.conf",
+        );
+        on_masters(w, "drbdadm adjust all");
+        w.wait_until("node1", "grep -q '0: cs:Connected.* A r' /proc/drbd", 60);
+
+        let adopt = ["adopt", "--yes", "--accept", "setting:mfsmaster:BACK_META_KEEP_PREVIOUS"];
+        run_as_operator(w, &adopt, 180).assert_exit(3).assert_output(&["--accept drbd:protocol"]);
+        let accepted = [&adopt[..], &["--accept", "drbd:protocol"]].concat();
+        run_as_operator(w, &accepted, 900).assert_exit(0);
+
+        on_masters(w, "grep -q '0: .*ds:UpToDate/UpToDate C r' /proc/drbd");
+        w.sh("node6", "[ ! -e /root/errors ]");
+    }),
 ];
 
 fn on_masters(w: &LabWorld, line: &str) {

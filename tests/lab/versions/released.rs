@@ -198,14 +198,14 @@ fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
 /// Asserts that `status` reports only what follows from the inventory.
 fn assert_only_expected_findings(w: &LabWorld) {
     let status = w.mfsctl(&["status"], 120).assert_output(&["missing 0"]);
-    let mut notices = vec!["jobs-unscheduled", "security-fixes-missing"];
+    let mut notices = vec!["security-fixes-missing"];
     // This lasts until the next switchover, if the earlier HA agent has started mfsmaster.
     if status.stdout.contains("group-commit-off") {
         notices.push("group-commit-off");
     }
 
     if list_chunkservers(w).len() > 1 {
-        let summary = format!("({} notices)", notices.len());
+        let summary = format!("({})", ["1 notice", "2 notices"][notices.len() - 1]);
         status.assert_exit(0).assert_output(&notices).assert_output(&[&summary]);
     } else {
         // A single chunkserver cannot hold two copies, and may not restart to load the library.

@@ -35,6 +35,8 @@ declare_state_files! {
     /// The changelog lines of the last sessions of memory commit that may not have been flushed,
     /// each in a file with the session's ID as its name.
     SAVED_TAILS = "tails", Tree, WithHa;
+    /// Exists from an operator's decision to give up changes until the volume has this marker.
+    REWOUND = "rewound", Text, WithHa;
 }
 
 declare_state_files! {
@@ -61,6 +63,10 @@ declare_state_files! {
     POSTPONED_OPERATIONS = "postponed-operations", Text, WithData;
     /// The ID of the session of memory commit whose last changes may be missing on the volume.
     MEMORY_SESSION = "memory-session", Text, WithData;
+    /// Exists from the loss of changes until a start has replaced the mount token.
+    VOLUME_REWOUND = "rewound", Text, WithData;
+    /// The number that mounts must present, in hexadecimal. Absent before the first rewind.
+    MOUNT_TOKEN = "mount-token", Text, WithData;
     /// What the start at that time has cut off or moved away.
     QUARANTINE = "2*", Tree, WithData;
 }
@@ -144,8 +150,11 @@ declare_state_files! {
     TAIL_AWAITED = "tail-awaited", Text, WithHa;
     /// The ID of the session whose last changes an operator has given up.
     TAIL_GIVEN_UP = "tail-given-up", Text, WithHa;
-    /// The directory of the isolated mfsmaster that uses up the inodes of lost changes.
-    LOST_INODES_DIRECTORY = "lost-inodes", Tree, WithHa;
+    /// Replaces the persistent file while the system disk cannot be written.
+    RUNTIME_REWOUND = "rewound", Text, WithHa;
+    /// The mount token for mfsmaster's library, and in `stale` the addresses of the mounts that it
+    /// has refused.
+    MOUNTS_DIRECTORY = "mounts", Tree, WithHa;
     /// `PID REASON` for which that mfsmaster may lack group commit.
     COLD_PRELOAD_NOTE = "cold-master.preload", Text, WithHa;
     /// The same for a warm mfsmaster.

@@ -7,6 +7,7 @@ mod election;
 mod group_commit;
 mod memory_commit;
 pub mod readiness;
+mod rewind_marker;
 pub mod transitions;
 mod vip_command;
 pub mod vote_counts;

@@ -4,6 +4,7 @@
 //! The decisions are in the failover core, mfsmaster's part is in the crate `group-commit`, and the
 //! HA agent's in `monitors::memory_commit`.
 
+pub mod completion;
 pub mod receiver;
 pub mod recovery;
 pub mod session;

@@ -13,7 +13,7 @@ pub mod edit;
 mod error;
 mod flushed_length;
 pub mod locks;
-mod memory_tail;
+pub mod memory_tail;
 mod metalogger;
 mod quarantine;
 mod repair;
@@ -34,6 +34,7 @@ use node_files::ha;
 
 use crate::host::alert::{AlertSeverity, raise_alert};
 use crate::host::files;
+use crate::host::machine::unix_time;
 use crate::log_message;
 
 /// `mfsmaster -a` divides by zero if this divides the version of its metadata and more than one
@@ -56,27 +57,18 @@ pub struct MetadataEnvironment {
     pub version_output: String,
     /// `SESSION_SUSTAIN_TIME` in seconds.
     pub session_sustain: u64,
-    pub memory_tail: MemoryTail,
+    /// The changelog lines that were acknowledged from memory, and may be missing on the volume.
+    pub memory_tail: Vec<u8>,
+    /// Whether changes were given up since the last start.
+    pub is_rewound: bool,
+    /// How many changes without effect to append.
+    pub skipped_changes: usize,
 }
 
 impl MetadataEnvironment {
     /// Returns the file with the chunk operations that an earlier start could not decide.
     fn postponed_file(&self) -> PathBuf {
         self.agent_dir.join(ha::POSTPONED_OPERATIONS.name)
-    }
-}
-
-/// The changes that were acknowledged from memory, and may be missing on the volume.
-pub enum MemoryTail {
-    /// Their changelog lines.
-    Lines(Vec<u8>),
-    /// They are lost, and may have used this many chunk IDs.
-    Lost { chunk_ids: u64 },
-}
-
-impl Default for MemoryTail {
-    fn default() -> Self {
-        Self::Lines(Vec::new())
     }
 }
 
@@ -90,6 +82,8 @@ pub struct StartDecision {
     pub files: StartFiles,
     /// The metadata version that the start reaches, unless it uses emergency metadata.
     pub version: u64,
+    /// The ID of the file system, or 0 if mfsmaster has not saved one yet.
+    pub metadata_id: u64,
     /// Whether mfsmaster starts from emergency metadata that were left outside the volume.
     pub uses_emergency_metadata: bool,
     /// False if the tail of memory commit does not continue the changelogs, and was left out.
@@ -125,8 +119,25 @@ pub fn prepare_metadata_for_start(
 
     let ChangelogRepairPlan { mut changes, sessions, has_whole_tail, .. } = repairs;
     let may_append = recovers && !best.version.is_multiple_of(FATAL_DIVISOR);
-    if may_append && let MemoryTail::Lost { chunk_ids } = environment.memory_tail {
-        chunk_ids::skip_chunk_ids(data_dir, &best, &mut changes, chunk_ids)?;
+    // Emergency metadata may be ahead of the changelogs, and have other chunks and sessions.
+    if environment.is_rewound && emergency_files.is_empty() {
+        if may_append
+            && let Err(reason) = sessions::expire_all(data_dir, &best, &sessions, &mut changes)
+        {
+            log_message(&format!("metadata: stale mounts keep their locks for a day: {reason}"));
+        }
+        if may_append || changes.next_id == best.version {
+            chunk_ids::skip_chunk_ids(data_dir, &best, &mut changes)?;
+        }
+    }
+    if may_append && environment.skipped_changes > 0 {
+        let no_op = (unix_time().cast_unsigned(), corrections::NO_OP_CHANGE.to_owned());
+        append_changes(
+            data_dir,
+            &best.name,
+            &mut changes,
+            &vec![no_op; environment.skipped_changes],
+        )?;
     }
     if may_append
         && let Err(reason) = locks::release_write_locks(
@@ -141,14 +152,16 @@ pub fn prepare_metadata_for_start(
             "metadata: writes that were in progress stay locked for two minutes: {reason}"
         ));
     }
-    if let Err(reason) = sessions::protect_sessions(
-        environment,
-        &best,
-        &emergency_files,
-        &sessions,
-        may_append,
-        &mut changes,
-    ) {
+    if !environment.is_rewound
+        && let Err(reason) = sessions::protect_sessions(
+            environment,
+            &best,
+            &emergency_files,
+            &sessions,
+            may_append,
+            &mut changes,
+        )
+    {
         log_message(&format!(
             "metadata: clients may lose their file locks if the load takes more than two minutes: \
              {reason}"
@@ -176,6 +189,7 @@ pub fn prepare_metadata_for_start(
         description: describe_start(&best, recovers, changes.next_id),
         files: StartFiles::new(&best, &changes),
         version: changes.next_id,
+        metadata_id: best.id,
         uses_emergency_metadata: !emergency_files.is_empty(),
         has_whole_tail,
     })
@@ -221,6 +235,7 @@ fn plan_start(
             .is_ok_and(|writes| !writes.locked_chunks.is_empty())
     };
     let recovers = clean_version.is_none_or(|version| version < plan.changes.next_id)
+        || environment.is_rewound
         || has_write_locks()
         || environment.postponed_file().exists();
 
@@ -231,7 +246,7 @@ fn plan_start(
         emergency_files = select_emergency_files(&StartFiles::new(&best, &plan.changes))?;
         let would_crash = emergency_files.is_empty()
             && best.version.is_multiple_of(FATAL_DIVISOR)
-            && plan.changes.next_id > best.version + 1;
+            && plan.changes.next_id + u64::from(environment.is_rewound) > best.version + 1;
         if would_crash {
             fatal_version = Some(best.version);
             (best, plan) = plan_from_earlier_base(environment, best.version, plan.changes.next_id)?;

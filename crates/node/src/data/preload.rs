@@ -8,16 +8,19 @@ pub mod control_file;
 pub mod imports;
 pub mod verdict;
 
+use std::ffi::CStr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use agent_status::GroupCommitState;
 use group_commit::LIBRARY;
-use group_commit::control::CONTROL_FILE_VARIABLE;
+use group_commit::control::{CONTROL_FILE_VARIABLE, MOUNTS_DIRECTORY_VARIABLE};
 use node_files::ha;
 
 use self::control_file::ControlFile;
 use self::verdict::TrialVerdict;
+use crate::data::rewind;
+use crate::host::alert::{AlertSeverity, raise_alert};
 use crate::host::files;
 use crate::host::machine::config;
 use crate::log_message;
@@ -117,21 +120,26 @@ pub fn install_library(path: &Path, library: &[u8]) -> io::Result<()> {
     files::write_bytes_durably(path, library)
 }
 
-/// Returns the command that runs its further arguments with the library and the control file at
-/// `control_path`.
+/// Returns the command that runs its further arguments with the library, and with `paths` in the
+/// library's variables.
 ///
 /// mfsmaster must keep the process ID, because systemd and the HA agent send their signals to it.
 /// That rules out `env`, which forks in older Rust coreutils.
-pub fn command_prefix(settings: &HaSettings, control_path: &Path) -> Vec<String> {
-    vec![
-        "/bin/sh".to_owned(),
-        "-c".to_owned(),
-        r#"export "$1" "$2" && shift 2 && exec "$@""#.to_owned(),
-        "mfs-ha".to_owned(),
-        // Before glibc 2.34, `dlsym` is in a library that mfsmaster does not load.
-        format!("LD_PRELOAD={}:libdl.so.2", settings.preload_library.display()),
-        format!("{}={}", CONTROL_FILE_VARIABLE.to_string_lossy(), control_path.display()),
-    ]
+pub fn command_prefix(settings: &HaSettings, paths: &[(&CStr, &Path)]) -> Vec<String> {
+    let script = r#"while [ "$1" != -- ]; do export "$1" && shift; done && shift && exec "$@""#;
+    // Before glibc 2.34, `dlsym` is in a library that mfsmaster does not load.
+    let mut libraries = format!("LD_PRELOAD={}:libdl.so.2", settings.preload_library.display());
+    libraries.extend(own_libraries().map(|own| format!(":{own}")));
+    let variables =
+        paths.iter().map(|(name, path)| format!("{}={}", name.to_string_lossy(), path.display()));
+
+    let command = ["/bin/sh", "-c", script, "mfs-ha", &libraries].map(str::to_owned);
+    command.into_iter().chain(variables).chain(["--".to_owned()]).collect()
+}
+
+/// Returns the `LD_PRELOAD` that the operator has set in mfsmaster's unit.
+fn own_libraries() -> Option<String> {
+    std::env::var("LD_PRELOAD").ok().filter(|libraries| !libraries.is_empty())
 }
 
 /// The decision on the library for one start of mfsmaster.
@@ -155,7 +163,7 @@ impl PreparedStart {
     }
 }
 
-/// Decides whether mfsmaster gets the library, and creates its control file. After any error,
+/// Decides whether mfsmaster gets group commit, and creates its control file. After any error,
 /// mfsmaster runs without it.
 pub fn prepare_start(settings: &HaSettings, kind: StartKind) -> PreparedStart {
     let mut start = PreparedStart {
@@ -163,38 +171,73 @@ pub fn prepare_start(settings: &HaSettings, kind: StartKind) -> PreparedStart {
         note_path: kind.note_path(settings),
         reason_if_missing: None,
     };
-    let Ok(lacks_fsync) = check_usable(settings) else { return start };
 
-    match prepare_preload(settings, kind, lacks_fsync) {
-        Ok(prefix) => {
+    match check_usable(settings).map(|lacks_fsync| prepare_preload(settings, kind, lacks_fsync)) {
+        Ok(Ok(prefix)) => {
             start.command_prefix = prefix;
             start.reason_if_missing = Some(NOT_LOADED_REASON.to_owned());
+            return start;
         }
-        Err(reason) => {
+        Ok(Err(reason)) => {
             log_message(&format!("group commit is not used: {reason}"));
             start.reason_if_missing = Some(reason);
         }
+        Err(_) => {}
+    }
+
+    if matches!(kind, StartKind::Cold) && rewind::has_mount_token(settings) {
+        start.command_prefix = prepare_refusal_of_mounts(settings).unwrap_or_else(|reason| {
+            let message = format!(
+                "mfsmaster cannot refuse the mounts from before changes were given up ({reason}): \
+                 mount every client again now"
+            );
+            log_message(&message);
+            raise_alert(AlertSeverity::Critical, "stale-mounts", &message);
+            Vec::new()
+        });
     }
     start
 }
 
 /// Creates the control file and returns the command prefix, or the reason why this start cannot use
-/// the library.
+/// group commit.
 fn prepare_preload(
     settings: &HaSettings,
     kind: StartKind,
     lacks_fsync: bool,
 ) -> Result<Vec<String>, String> {
     // Another library may have threads or its own way to send, and was not part of the trial.
-    if std::env::var_os("LD_PRELOAD").is_some_and(|libraries| !libraries.is_empty()) {
+    if own_libraries().is_some() {
         return Err("mfsmaster's unit sets its own LD_PRELOAD".to_owned());
     }
 
     let path = kind.control_path(settings);
-    ControlFile::create(&path, lacks_fsync)
+    let mounts = ControlFile::create(&path, lacks_fsync)
         .and_then(|control| control.allow_batching(has_peer_confirmed(settings)))
+        .and_then(|()| rewind::create_library_directory(settings))
         .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-    Ok(command_prefix(settings, &path))
+    Ok(command_prefix(
+        settings,
+        &[(CONTROL_FILE_VARIABLE, &path), (MOUNTS_DIRECTORY_VARIABLE, &mounts)],
+    ))
+}
+
+/// Returns the command prefix with which the library only refuses stale mounts.
+fn prepare_refusal_of_mounts(settings: &HaSettings) -> Result<Vec<String>, String> {
+    if let Some(TrialVerdict::Failed(reason)) = verdict::read_verdict(settings) {
+        return Err(reason);
+    }
+
+    let mounts = install_library(&settings.preload_library, LIBRARY)
+        .and_then(|()| rewind::create_library_directory(settings))
+        .map_err(|error| error.to_string())?;
+    Ok(command_prefix(settings, &[(MOUNTS_DIRECTORY_VARIABLE, &mounts)]))
+}
+
+/// Returns whether the warm process `pid` has loaded the library.
+pub fn has_warm_process_library(settings: &HaSettings, pid: u32) -> bool {
+    ControlFile::open(&StartKind::Warm.control_path(settings))
+        .is_ok_and(|control| control.attached_pid() == Some(pid))
 }
 
 /// Returns why the process `pid` lacks the library, if the trial had been passed at its start.

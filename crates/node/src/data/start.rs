@@ -3,7 +3,6 @@
 //! the option that they need.
 
 pub mod emergency;
-mod lost_inodes;
 mod open_session;
 pub mod output;
 pub mod refused;
@@ -22,9 +21,9 @@ use node_files::ha;
 
 use crate::data::memory_commit::recovery;
 use crate::data::metadata::MetadataError;
-use crate::data::metadata::{self, MemoryTail, MetadataEnvironment, QuarantineDirectory};
+use crate::data::metadata::{self, MetadataEnvironment, QuarantineDirectory};
 use crate::data::preload::{self, StartKind};
-use crate::data::space;
+use crate::data::{rewind, space};
 use crate::host::alert::{AlertSeverity, raise_alert};
 use crate::host::machine::{LocalMachine, config, find_mount_source, uptime_ms};
 use crate::host::{files, no_follow};
@@ -144,6 +143,7 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError>
             format!("this node is {role} in resource {}, not Primary", settings.resource).into()
         );
     }
+    rewind::move_marker_to_volume(settings)?;
     if !data.is_dir() {
         return Err(MetadataError::needs_restore(format!(
             "there is no directory {}",
@@ -175,7 +175,7 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError>
         config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref(),
     );
 
-    let prepare = |memory_tail| {
+    let prepare = |memory_tail, skipped_changes| {
         let environment = MetadataEnvironment {
             data_dir: data.clone(),
             agent_dir: agent_dir.clone(),
@@ -185,6 +185,8 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError>
             version_output: version_output.clone(),
             session_sustain,
             memory_tail,
+            skipped_changes,
+            is_rewound: rewind::is_pending(settings),
         };
         metadata::prepare_metadata_for_start(
             &environment,
@@ -197,8 +199,9 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, MetadataError>
     };
     let start = match recovery::recover_tail(settings)? {
         Some(session) => open_session::prepare_after_session(settings, session, &prepare)?,
-        None => prepare(MemoryTail::default())?,
+        None => prepare(Vec::new(), 0)?,
     };
+    rewind::publish_mount_token(settings, start.metadata_id, user)?;
 
     release::handle_release_change(settings, &version_output, &start.files);
     if !start.uses_emergency_metadata {

@@ -12,18 +12,20 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::Duration;
 
 use drbd_state::{DrbdDataState, DrbdResourceRole};
-use node_files::ha;
+use node_files::ha::{self, LOST_TAIL_FILE};
 use rustix::fs::{Mode, OFlags};
 
+use crate::data::memory_commit::completion;
 use crate::host::machine::drbd::DrbdResourceState;
 use crate::host::machine::{LocalMachine, find_mount_source};
+use crate::host::no_follow;
 use crate::host::subprocess::run_with_timeout;
 use crate::host::{files, signals};
 use crate::settings::HaSettings;
@@ -101,7 +103,27 @@ fn with_snapshot<T>(
 
     let snapshot = VolumeSnapshot { settings };
     snapshot.unmount_and_remove();
-    reader(&snapshot.create_and_mount()?, "a snapshot of the volume")
+    let data = snapshot.create_and_mount()?;
+    add_tail_to_snapshot(settings, &data)
+        .map_err(|error| format!("the last changes of memory commit cannot be added: {error}"))?;
+    reader(&data, "a snapshot of the volume")
+}
+
+/// Completes the changelog in the mounted snapshot, or leaves [`LOST_TAIL_FILE`] beside it.
+fn add_tail_to_snapshot(settings: &HaSettings, data: &Path) -> io::Result<()> {
+    let root = settings.path_of(ha::VIEW_MOUNT);
+    let Some(session) = completion::find_open_session(&root, data)? else { return Ok(()) };
+    let remount = |mode: &str| {
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,{mode},nodev,nosuid,noexec")]).arg(&root);
+        run_with_timeout(COMMAND_TIMEOUT, &mut mount).map(drop).map_err(io::Error::other)
+    };
+
+    remount("rw")?;
+    if !completion::complete_changelog(settings, data, session)? {
+        no_follow::create(&data.join(LOST_TAIL_FILE))?;
+    }
+    remount("ro")
 }
 
 /// Calls `reader` with this side's data directory and a description of its source, and returns the

@@ -113,6 +113,13 @@ pub fn write_bytes_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     written.and_then(|()| sync_parent_directory(path))
 }
 
+/// Reads a random number from the kernel.
+pub fn random_number() -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    io::Read::read_exact(&mut File::open("/dev/urandom")?, &mut bytes)?;
+    Ok(u64::from_ne_bytes(bytes))
+}
+
 /// Syncs the directory that contains `path`, which makes the creation, renaming or removal of that
 /// name durable.
 pub fn sync_parent_directory(path: &Path) -> io::Result<()> {

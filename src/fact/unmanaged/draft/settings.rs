@@ -10,11 +10,12 @@ use crate::inventory::model::DaemonSettings;
 use crate::inventory::{rule, setting};
 use crate::plural::format_count;
 
-/// Settings that failover requires to have these values. mfsctl writes them itself, or they are the
-/// default.
+/// Settings that failover and backups require to have these values. mfsctl writes them itself, or they
+/// are the default.
 const HA_SETTINGS: &[(MooseFsDaemon, &str, &str)] = &[
     (MooseFsDaemon::Master, "CHANGELOG_SAVE_MODE", "2"),
     (MooseFsDaemon::Master, "MATOCS_TIMEOUT", "10"),
+    (MooseFsDaemon::Master, "METADATA_SAVE_FREQ", "1"),
     (MooseFsDaemon::Metalogger, "MASTER_RECONNECTION_DELAY", "1"),
     (MooseFsDaemon::Metalogger, "META_DOWNLOAD_FREQ", "1"),
     (MooseFsDaemon::Metalogger, "BACK_META_KEEP_PREVIOUS", "3"),
@@ -119,11 +120,13 @@ pub fn select_inventory_settings(
         let required = HA_SETTINGS.iter().find(|(of, name, _)| *of == daemon && name == key);
         if let Some((_, _, required)) = required {
             if required != value {
+                let is_for_backups = key == "METADATA_SAVE_FREQ";
+                let purpose = if is_for_backups { "hourly backups" } else { "automatic failover" };
                 remarks.add_for_machine(
                     RemarkSeverity::Change,
                     machine,
                     format!("{program}: {key} = {value}"),
-                    format!("becomes {required}, for automatic failover"),
+                    format!("becomes {required}, for {purpose}"),
                 );
             }
             continue;
@@ -171,6 +174,17 @@ mod tests {
             difference_names(&remarks),
             ["setting:mfsmaster:MATOCL_LISTEN_PORT", "setting:mfsmaster:NICE_LEVEL"]
         );
+    }
+
+    #[test]
+    fn an_adopted_cluster_has_backups_even_if_its_master_saved_once_a_day() {
+        let text = "DATA_PATH = /data/drbd/mfs\nMETADATA_SAVE_FREQ = 24\n";
+
+        let (_, cluster, remarks) =
+            draft_and_load(&runbook_cluster_with_file(5, "/etc/mfs/mfsmaster.cfg", text));
+
+        assert!(cluster.backup_schedule().is_some());
+        assert!(remarks.0.iter().any(|remark| remark.advice == "becomes 1, for hourly backups"));
     }
 
     #[test]

@@ -8,7 +8,9 @@ use crate::fact::capability;
 use crate::fact::system::{InitSystem, OsRelease};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{ClientMount, MountForm};
-use crate::inventory::mount_option::{META_OPTION, flag_for_option};
+use crate::inventory::mount_option::{
+    HARD_OPTIONS, LONG_WAIT_OPTION, META_OPTION, flag_for_option, option_name,
+};
 use crate::inventory::password::format_mount_option;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::fstab::FstabEntry;
@@ -79,6 +81,12 @@ pub(super) fn mount_fstab_entry(
     let after = (view.facts.system.init == InitSystem::Systemd).then_some(AFTER_FUSE_OPTION);
     let default_options = ["mfsdelayedinit", "_netdev"].into_iter().chain(after).chain(nofail);
     options.extend(default_options.filter(|o| !has_option(o)).map(str::to_owned));
+
+    let can_wait_for_ever = view.facts.has_capability(&capability::IMMEDIATE_ERRORS);
+    let waits: &[&str] = if can_wait_for_ever { &HARD_OPTIONS } else { &[LONG_WAIT_OPTION] };
+    let is_set = |wait: &str| mount.options.iter().any(|o| option_name(o) == option_name(wait));
+    options.extend(waits.iter().filter(|wait| !is_set(wait)).map(|wait| (*wait).to_owned()));
+
     options.extend(
         mount
             .options

@@ -17,7 +17,6 @@ const LOOKUP: SessionMessage = SessionMessage { name: "FUSE_LOOKUP", command: 40
 const GETATTR: SessionMessage = SessionMessage { name: "FUSE_GETATTR", command: 408 };
 const SETATTR: SessionMessage = SessionMessage { name: "FUSE_SETATTR", command: 410 };
 const MKDIR: SessionMessage = SessionMessage { name: "FUSE_MKDIR", command: 418 };
-const RMDIR: SessionMessage = SessionMessage { name: "FUSE_RMDIR", command: 422 };
 const READDIR: SessionMessage = SessionMessage { name: "FUSE_READDIR", command: 428 };
 const APPEND: SessionMessage = SessionMessage { name: "FUSE_APPEND_SLICE", command: 438 };
 const DIRSTATS: SessionMessage = SessionMessage { name: "FUSE_GETDIRSTATS", command: 462 };
@@ -294,29 +293,6 @@ impl FileSystemSession<'_> {
     ) -> Result<DirectoryEntry, FilesError> {
         self.ensure_enabled(DisableFlag::MKDIR)?;
         self.create_directories(&[(parent, name, template)])?.remove(0).map_err(FilesError::Status)
-    }
-
-    /// Creates and removes the directory `name` in `parent`, `count` times. The master then keeps
-    /// that many inode numbers back. An empty directory of that name is removed first.
-    pub fn use_up_inodes(
-        &mut self,
-        parent: Inode,
-        name: &[u8],
-        count: u64,
-    ) -> Result<(), FilesError> {
-        if !is_valid_name(name) {
-            return Err(FilesError::InvalidName(name.to_vec()));
-        }
-        let mut removal = parent.0.to_be_bytes().to_vec();
-        append_name(&mut removal, name);
-        append_root_credentials(&mut removal);
-        self.send_batch(vec![(RMDIR, removal.clone())])?;
-
-        let pair = [(MKDIR, encode_mkdir(parent, name, 0o700)), (RMDIR, removal)];
-        let responses = self.send_batch((0..count).flat_map(|_| pair.clone()).collect())?;
-        responses
-            .into_iter()
-            .try_for_each(|response| response.map(drop).map_err(FilesError::Status))
     }
 
     /// Encodes a `FUSE_SETATTR` payload that gives `inode` the owner, group and mode of `template`.

@@ -123,6 +123,7 @@ fn render_data_directory(
 ) -> Result<String, String> {
     let mut report = KeyValueReport::default();
     report.add("read", source);
+    report.add("mount_token", read_mount_token(settings, data));
     report.add(
         "room",
         format!(
@@ -150,6 +151,16 @@ fn render_data_directory(
         }
     }
     Ok(report.0 + "@changes\n")
+}
+
+/// Returns the mount token on the volume that has the directory `data`, or `-` if it has none.
+fn read_mount_token(settings: &HaSettings, data: &Path) -> String {
+    let mount_point = Path::new(&settings.mount_point);
+    let depth = settings.data_path.components().count() - mount_point.components().count();
+    let token = ha::MOUNT_TOKEN.path.trim_start_matches("**/");
+
+    let path = data.ancestors().nth(depth).unwrap_or(data).join(token);
+    crate::host::files::read_first_line(&path).unwrap_or_else(|| "-".to_owned())
 }
 
 /// Prints the newest [`MAX_CHANGES_SHOWN`] changes, oldest first. Afterwards `torn` is true if the

@@ -12,6 +12,7 @@ use std::time::Duration;
 use drbd_state::DrbdDataState;
 use failover_core::{DrbdRole, RequestedRole};
 use node_files::ha;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::control_socket::{
     self, ControlRequest, ControlRequestError, ControlResponse, RollbackRequest,
@@ -21,6 +22,7 @@ use crate::agent::monitors::transitions;
 use crate::agent::steps;
 use crate::command_line::AgentCommand;
 use crate::data::memory_commit::recovery;
+use crate::data::rewind;
 use crate::host::machine::{LocalMachine, uptime_ms};
 use crate::host::subprocess::ProgramError;
 use crate::host::{files, subprocess};
@@ -71,11 +73,20 @@ pub fn run_agent_command(
             wake_agent(settings);
             ExitCode::SUCCESS
         }
-        AgentCommand::Seize => match (arg(0), arg(1)) {
-            ("THE-PEER-IS-DEAD", "WITHOUT-WITNESSES") => {
-                print_response(submit(ControlRequest::ForceWithoutWitnesses))
+        AgentCommand::Seize => match arg(0) {
+            "THE-PEER-IS-DEAD" => {
+                let has_word = |word: &str| args.iter().any(|argument| argument == word);
+                let request = if has_word("WITHOUT-WITNESSES") {
+                    ControlRequest::ForceWithoutWitnesses
+                } else {
+                    ControlRequest::SeizeVotes
+                };
+                print_response(if has_word("KEEP-MOUNTS") {
+                    submit(request)
+                } else {
+                    submit_rewind(settings, request)
+                })
             }
-            ("THE-PEER-IS-DEAD", _) => print_response(submit(ControlRequest::SeizeVotes)),
             _ => log_failure(
                 "seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data",
                 64,
@@ -92,9 +103,10 @@ pub fn run_agent_command(
             ("discard", "I-ACCEPT-THE-LOSS") => {
                 print_response(submit(ControlRequest::Rollback(RollbackRequest::Discard)))
             }
-            ("keep", "I-ACCEPT-THE-LOSS") => {
-                print_response(submit(ControlRequest::Rollback(RollbackRequest::Keep)))
-            }
+            ("keep", "I-ACCEPT-THE-LOSS") => print_response(submit_rewind(
+                settings,
+                ControlRequest::Rollback(RollbackRequest::Keep),
+            )),
             _ => log_failure(
                 "rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can \
                  lose changes",
@@ -135,6 +147,27 @@ pub fn run_agent_command(
         AgentCommand::StopAll => run_stop_all(settings),
         AgentCommand::MasterExited => run_master_exited(settings),
     }
+}
+
+/// Submits a request with which this node's data take the place of a history that may be longer.
+///
+/// An mfsmaster that has been waiting for a quorum is killed, because only a start replaces the mount
+/// token. The HA agent restarts it.
+fn submit_rewind(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
+    let was_marked = rewind::is_node_marked(settings);
+    if let Err(reason) = rewind::mark_node(settings) {
+        return (1, reason);
+    }
+    let waiting_master = LocalMachine::new(&settings.proc).find_master_pid();
+    let waiting_master = waiting_master.and_then(|pid| Pid::from_raw(pid.cast_signed()));
+
+    let response = submit_request(settings, request);
+    match (response.0, waiting_master) {
+        (0, Some(pid)) => _ = kill_process(pid, Signal::KILL),
+        (1.., _) if !was_marked => rewind::unmark_node(settings),
+        _ => {}
+    }
+    response
 }
 
 /// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings
@@ -331,6 +364,7 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
         return Err(format!("refused: the disk is {disk}"));
     }
 
+    rewind::mark_node(settings)?;
     log_message(&format!("force-primary: by hand, with the disk {disk}"));
     subprocess::run_with_timeout(
         FORCE_PRIMARY_TIMEOUT,

@@ -8,6 +8,7 @@ use super::election::ElectionMonitor;
 use super::group_commit::GroupCommitMonitor;
 use super::memory_commit::MemoryCommitMonitor;
 use super::readiness::ReadinessMonitor;
+use super::rewind_marker::RewindMarkerMonitor;
 use super::transitions::{
     self, MasterFailureReporter, ReplicationReporter, RoleChangeReporter, StateFileErrorReporter,
 };
@@ -40,6 +41,7 @@ pub struct AgentMonitors {
     group_commit: GroupCommitMonitor,
     pub memory_commit: MemoryCommitMonitor,
     state_files: StateFileErrorReporter,
+    rewind: RewindMarkerMonitor,
 }
 
 impl AgentMonitors {
@@ -59,6 +61,7 @@ impl AgentMonitors {
         self.group_commit.on_tick(tick, machine.observed_master_pid());
         self.memory_commit.on_tick(tick, machine.observed_master_pid());
         self.state_files.on_tick(tick);
+        self.rewind.on_tick(tick);
         transitions::report_end_of_refusals(tick);
     }
 

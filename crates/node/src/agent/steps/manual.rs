@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use super::{
 };
 use crate::command_line::StepCommand;
 use crate::data::corruption;
+use crate::data::memory_commit::completion;
 use crate::data::start::trial;
 use crate::host::machine::{liveness, uptime_ms};
 use crate::host::signals;
@@ -126,14 +128,16 @@ fn print_line_ignoring_errors(message: &str) {
     let _ = writeln!(std::io::stdout(), "{message}");
 }
 
-/// Runs all steps of a promotion in order, and stops at the first failure.
+/// Runs all steps of a promotion in order, each only if the failover core allows it.
 fn promote_manually(mut context: StepContext) -> Result<(), String> {
     context.begin_role_change(uptime_ms(), RoleChangeDirection::Promotion);
-    replication::promote_drbd_manually(&context)?;
-    [FailoverStep::AddVip, FailoverStep::MountVolume, FailoverStep::StartMaster]
-        .into_iter()
-        .try_for_each(|step| execute_step(step, &context))
-        .map_err(|error| error.to_string())
+    replication::promote_drbd_manually(&context, replication::require_newest_data)?;
+
+    for step in [FailoverStep::AddVip, FailoverStep::MountVolume, FailoverStep::StartMaster] {
+        replication::require_newest_data(&context)?;
+        execute_step(step, &context).map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 /// Runs all steps of a demotion in order, each under the demotion's deadline. The virtual IP is
@@ -167,14 +171,24 @@ fn run_as_paused_primary(
         if master_unit::is_running(&context) {
             return Err("refused: mfsmaster runs here".to_owned());
         }
-        replication::promote_drbd_manually(&context)?;
+        // A restore needs the volume even if its data are the older ones.
+        replication::promote_drbd_manually(&context, |_| Ok(()))?;
         work(&context)
     })
 }
 
-/// Mounts the volume for a restore of the metadata.
+/// Mounts the volume for a restore of the metadata, and adds the tail of memory commit.
 fn open_volume(context: &StepContext) -> Result<(), String> {
+    let settings = &context.settings;
     volume::mount_volume(context)?;
+
+    let data = &settings.data_path;
+    completion::find_open_session(Path::new(&settings.mount_point), data)
+        .and_then(|session| {
+            session.map(|id| completion::complete_changelog(settings, data, id)).transpose()
+        })
+        .map_err(|error| format!("the last changes of memory commit cannot be added: {error}"))?;
+
     print_line_ignoring_errors(&format!("mounted={}", context.settings.mount_point));
     Ok(())
 }

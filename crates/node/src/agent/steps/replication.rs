@@ -19,6 +19,7 @@ use crate::data::volume_view;
 use crate::host::machine::{liveness, uptime_ms};
 use crate::host::subprocess;
 use crate::quorum::witness_client::{self, TokenRegistry, WitnessRequest};
+use crate::state::state_files::CoreUse;
 
 /// How much longer a promotion waits each time that it finds the peer saving its metadata.
 const PEER_SAVE_EXTENSION_MS: u64 = 10_000;
@@ -52,10 +53,29 @@ pub fn require_readable_state(context: &StepContext) -> Result<(), String> {
     context.state_files().unreadable_state_error().map_or(Ok(()), Err)
 }
 
-/// Becomes Primary for an operator's command, without the failover core. Waits for the peer's
-/// demotion, and retries until `promote_wait` has passed. The markers for outdated data are
-/// ignored, because a restore of the metadata needs the volume even if its data are the older ones.
-pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
+/// Asks the failover core whether this node may serve its data. Beside a diskless peer, it claims the
+/// votes first.
+pub fn require_newest_data(context: &StepContext) -> Result<(), String> {
+    let settings = &context.settings;
+    let observed = context.machine().observe(settings, &context.read_drbd_state());
+    if observed.has_diskless_peer() && context.state_files().held_votes().is_none() {
+        is_claim_refused_by_witnesses(context);
+    }
+
+    let mut files = context.state_files();
+    let mut core = files.restore_core(settings, CoreUse::Command);
+    files.load_core_state(&mut core, &TokenRegistry::default());
+    core.check_manual_promotion(uptime_ms(), &observed).map_err(|problem| {
+        format!("refused, because {}: see `mfsctl failover --force --dry-run`", problem.message())
+    })
+}
+
+/// Becomes Primary for an operator's command. Waits for the peer's demotion, and retries until
+/// `promote_wait` has passed. Each attempt needs the consent of `check`.
+pub fn promote_drbd_manually(
+    context: &StepContext,
+    check: fn(&StepContext) -> Result<(), String>,
+) -> Result<(), String> {
     require_readable_state(context)?;
     context.state_files().require_disk_not_rolled_back()?;
 
@@ -98,6 +118,7 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
             return Err(format!("the witnesses name {}, which may serve already", settings.peer));
         }
 
+        check(context)?;
         match try_promote_drbd(context) {
             Ok(()) => break,
             Err(error) if stopwatch.has_elapsed(settings.promote_timeout) => {

@@ -9,7 +9,9 @@ use std::path::Path;
 
 use group_commit::chunks::format::{ReplicaName, WriteIntent};
 
-use super::peer::{self, ANSWER_TIMEOUT, ChunkVersion, Description, ReplicaDescription, Request};
+use super::peer::{
+    self, ANSWER_TIMEOUT, ChunkVersion, MarkedReplicas, ReplicaDescription, Request,
+};
 use super::replica_file::MarkedReplica;
 use crate::host::files;
 
@@ -103,9 +105,9 @@ fn list_marked(
     Ok(replicas)
 }
 
-fn describe(disks: &[LocalDisk], wanted: Vec<ChunkVersion>) -> Description {
+fn describe(disks: &[LocalDisk], wanted: Vec<ChunkVersion>) -> MarkedReplicas {
     let wanted = BTreeSet::from_iter(wanted);
-    let mut description = Description { replicas: Vec::new(), is_complete: true };
+    let mut description = MarkedReplicas { replicas: Vec::new(), is_complete: true };
 
     for disk in disks {
         let replicas = list_marked(disk, &wanted);

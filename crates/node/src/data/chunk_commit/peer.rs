@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replica_file::Checksums;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The chunkserver's main loop answers the greeting, and never waits for a disk.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// An answer may have to read all replicas that were being written.
@@ -29,7 +29,7 @@ pub type ChunkVersion = (u64, u32);
 pub enum Request {
     /// Which of these are on a disk? The answer is a list of them.
     Find(Vec<ChunkVersion>),
-    /// Which of these have a write intent? The answer is a [`Description`].
+    /// Which of these have a write intent? The answer is a [`MarkedReplicas`].
     Describe(Vec<ChunkVersion>),
     /// The contents of these blocks of a replica that has a write intent. They follow an empty answer.
     Read(ChunkVersion, Vec<usize>),
@@ -37,7 +37,7 @@ pub enum Request {
 
 /// The replicas of one chunkserver that may differ from others.
 #[derive(Serialize, Deserialize)]
-pub struct Description {
+pub struct MarkedReplicas {
     pub replicas: Vec<ReplicaDescription>,
     /// Whether all disks and replicas could be read.
     pub is_complete: bool,
@@ -56,8 +56,8 @@ pub struct PeerConnection(BufReader<TcpStream>);
 
 impl PeerConnection {
     /// Connects. Returns `None` if the chunkserver runs without the library.
-    pub fn open(server: SocketAddrV4) -> io::Result<Option<Self>> {
-        let mut stream = TcpStream::connect_timeout(&server.into(), CONNECT_TIMEOUT)?;
+    pub fn open(server: SocketAddrV4, timeout: Duration) -> io::Result<Option<Self>> {
+        let mut stream = TcpStream::connect_timeout(&server.into(), timeout)?;
         stream.set_read_timeout(Some(GREETING_TIMEOUT))?;
         stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
         stream.write_all(&GREETING)?;
@@ -80,7 +80,7 @@ impl PeerConnection {
         read_line::<Result<T, String>>(&mut self.0)?.map_err(io::Error::other)
     }
 
-    pub fn describe(mut self, chunks: Vec<ChunkVersion>) -> io::Result<Description> {
+    pub fn describe(mut self, chunks: Vec<ChunkVersion>) -> io::Result<MarkedReplicas> {
         self.ask(&Request::Describe(chunks))
     }
 
@@ -107,8 +107,9 @@ impl PeerConnection {
 pub fn find_replicas(
     server: SocketAddrV4,
     wanted: &[ChunkVersion],
+    connect_timeout: Duration,
 ) -> io::Result<Option<Vec<ChunkVersion>>> {
-    PeerConnection::open(server)?
+    PeerConnection::open(server, connect_timeout)?
         .map(|mut peer| peer.ask(&Request::Find(wanted.to_vec())))
         .transpose()
 }

@@ -18,7 +18,9 @@ use std::{fs, io, thread};
 use group_commit::chunks::format::{MOVED_COPY_PREFIX, WriteIntent};
 use moosefs::protocol::{ChunkserverInfo, MasterClient};
 
-use super::peer::{ChunkVersion, Description, PeerConnection, ReplicaDescription};
+use super::peer::{
+    CONNECT_TIMEOUT, ChunkVersion, MarkedReplicas, PeerConnection, ReplicaDescription,
+};
 use super::replica_file::{Checksums, MarkedReplica};
 use crate::host::parallel::map_in_parallel;
 use crate::host::{files, wait};
@@ -42,7 +44,7 @@ impl LocalReplica {
 }
 
 /// What the chunkservers have said in one round.
-struct Survey {
+struct ReplicaSurvey {
     /// The replicas of each chunk, with their chunkservers. Those on this disk are among them.
     replicas: BTreeMap<ChunkVersion, Vec<(SocketAddrV4, ReplicaDescription)>>,
     /// The errors of the chunkservers that are running, and should have answered.
@@ -148,16 +150,20 @@ fn list_chunkservers(master: SocketAddrV4) -> Result<Vec<ChunkserverInfo>, Strin
         .map_err(|error| format!("the master {master} does not list the chunkservers: {error}"))
 }
 
-fn survey_chunkservers(master: SocketAddrV4, replicas: &[LocalReplica]) -> Result<Survey, String> {
+fn survey_chunkservers(
+    master: SocketAddrV4,
+    replicas: &[LocalReplica],
+) -> Result<ReplicaSurvey, String> {
     let chunks: Vec<_> = replicas.iter().map(LocalReplica::chunk).collect();
     let answers = map_in_parallel(&list_chunkservers(master)?, |server| {
         let address = SocketAddrV4::new(server.address, server.port);
         (address, describe(address, server.connected, &chunks))
     });
 
-    let mut survey = Survey { replicas: BTreeMap::new(), failures: Vec::new(), is_complete: true };
+    let mut survey =
+        ReplicaSurvey { replicas: BTreeMap::new(), failures: Vec::new(), is_complete: true };
     for (server, answer) in answers {
-        survey.is_complete &= matches!(answer, Ok(Some(Description { is_complete: true, .. })));
+        survey.is_complete &= matches!(answer, Ok(Some(MarkedReplicas { is_complete: true, .. })));
         match answer {
             Ok(description) => {
                 for replica in description.into_iter().flat_map(|known| known.replicas) {
@@ -175,8 +181,8 @@ fn describe(
     server: SocketAddrV4,
     is_connected: bool,
     chunks: &[ChunkVersion],
-) -> io::Result<Option<Description>> {
-    match PeerConnection::open(server) {
+) -> io::Result<Option<MarkedReplicas>> {
+    match PeerConnection::open(server, CONNECT_TIMEOUT) {
         Err(_) if !is_connected => Ok(None),
         peer => peer?.map(|peer| peer.describe(chunks.to_vec())).transpose(),
     }
@@ -185,14 +191,18 @@ fn describe(
 /// Returns the replicas of the same chunk that differ from `replica`.
 fn others<'a>(
     replica: &LocalReplica,
-    survey: &'a Survey,
+    survey: &'a ReplicaSurvey,
 ) -> impl Iterator<Item = &'a (SocketAddrV4, ReplicaDescription)> {
     let all = survey.replicas.get(&replica.chunk()).into_iter().flatten();
     all.filter(|(_, other)| other.checksums != replica.checksums)
 }
 
 /// Decides which replica is kept. Unless it `may_wait`, this one yields to a recovery that is stuck.
-fn choose_step<'a>(replica: &LocalReplica, survey: &'a Survey, may_wait: bool) -> NextStep<'a> {
+fn choose_step<'a>(
+    replica: &LocalReplica,
+    survey: &'a ReplicaSurvey,
+    may_wait: bool,
+) -> NextStep<'a> {
     let mut all = survey.replicas.get(&replica.chunk()).into_iter().flatten();
     if all.any(|(_, other)| other.is_served && other.checksums == replica.checksums) {
         return NextStep::Nothing;
@@ -220,7 +230,8 @@ fn copy_differences(
     checksums: &Checksums,
 ) -> io::Result<()> {
     let blocks = replica.checksums.differing_blocks(checksums);
-    let peer = PeerConnection::open(server)?.ok_or(io::ErrorKind::ConnectionAborted)?;
+    let peer =
+        PeerConnection::open(server, CONNECT_TIMEOUT)?.ok_or(io::ErrorKind::ConnectionAborted)?;
     let contents = peer.read_blocks(replica.chunk(), &blocks)?;
 
     let is_intact = |(block, content): (&usize, &Vec<u8>)| {

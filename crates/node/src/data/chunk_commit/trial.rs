@@ -241,7 +241,7 @@ fn check_running_chunkserver(
     if !disk.join(INTENTS_DIRECTORY).is_dir() {
         return failed("scans its disks in a way that the library does not see");
     }
-    match peer::find_replicas(CHUNKSERVER, &[(CHUNK, 1), (CHUNK, 2)])? {
+    match peer::find_replicas(CHUNKSERVER, &[(CHUNK, 1), (CHUNK, 2)], STEP_TIMEOUT)? {
         Some(found) if found == [(CHUNK, 2)] => Ok(()),
         _ => failed("reads requests or names chunks in a way that the library does not know"),
     }

@@ -58,7 +58,7 @@ pub fn recover_tail(settings: &HaSettings) -> Result<Option<OpenSession>, String
 
 /// Looks for the tail once. Returns `None` if the start has to wait, and `Some(None)` if the tail
 /// is given up.
-fn search_both_masters(settings: &HaSettings, id: SessionId) -> Option<Option<Vec<u8>>> {
+pub(super) fn search_both_masters(settings: &HaSettings, id: SessionId) -> Option<Option<Vec<u8>>> {
     let classify = |answer: &Option<Option<Vec<u8>>>| match answer {
         Some(Some(_)) => TailSearch::Found,
         Some(None) => TailSearch::Lost,
@@ -86,14 +86,9 @@ fn is_loss_accepted(settings: &HaSettings, id: SessionId) -> bool {
 }
 
 impl OpenSession {
-    /// Returns whether an operator has accepted the loss of this session's tail.
-    pub fn is_given_up(&self, settings: &HaSettings) -> bool {
-        is_loss_accepted(settings, self.id)
-    }
-
     /// Records for `status` and `give-up-tail` that the start is refused for `reason`. Returns the
     /// message of that refusal.
-    pub fn await_operator(&self, settings: &HaSettings, reason: &str) -> String {
+    fn await_operator(&self, settings: &HaSettings, reason: &str) -> String {
         let record = format!("{} {reason}", self.id);
         let _ = files::write_atomically(&settings.path_of(ha::TAIL_AWAITED), &record);
         format!("{reason}: see mfsctl status")

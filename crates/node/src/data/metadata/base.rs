@@ -16,6 +16,8 @@ pub struct BaseMetadata {
     pub name: String,
     /// The version of the metadata, which is the ID of the next change.
     pub version: u64,
+    /// The ID of the file system, or 0 for a new one.
+    pub id: u64,
     /// Whether this is a new file system without any change.
     pub is_fresh: bool,
 }
@@ -40,6 +42,7 @@ pub fn try_read_base(data: &Path, name: &str) -> io::Result<Option<BaseMetadata>
     Ok(metadata.version().map(|version| BaseMetadata {
         name: name.to_owned(),
         version,
+        id: if let MetadataHeader::Saved { id, .. } = metadata.header { id } else { 0 },
         is_fresh: metadata.header == MetadataHeader::Fresh,
     }))
 }

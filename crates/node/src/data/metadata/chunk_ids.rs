@@ -14,17 +14,24 @@ use super::changes::{ChangeSequence, may_reach_change};
 use super::{append_changes, base};
 use crate::host::machine::unix_time;
 
-/// Appends the change with which mfsmaster leaves out the next `count` chunk IDs.
+/// More chunks than any cluster creates in a second.
+const IDS_PER_SECOND: u64 = 1 << 20;
+/// Covers a history that began with an earlier rewind, under a clock that was ahead.
+const MIN_SKIPPED_IDS: u64 = 1 << 32;
+
+/// Appends the change with which mfsmaster continues above every chunk ID that was ever used. The new
+/// ID follows the clock, because the same backup may be restored twice.
 pub fn skip_chunk_ids(
     data: &Path,
     base: &base::BaseMetadata,
     changes: &mut ChangeSequence,
-    count: u64,
 ) -> Result<(), String> {
     let highest = find_highest_chunk_id(data, base, changes)
         .map_err(|e| format!("cannot read the chunk IDs in {}: {e}", data.display()))?;
-    let change = format!("NEXTCHUNKID({})", highest + count + 1);
-    append_changes(data, &base.name, changes, &[(unix_time().cast_unsigned(), change)])
+    let now = unix_time().cast_unsigned();
+
+    let next = (highest + MIN_SKIPPED_IDS).max(now * IDS_PER_SECOND);
+    append_changes(data, &base.name, changes, &[(now, format!("NEXTCHUNKID({next})"))])
 }
 
 /// Returns an ID that is at least that of the last chunk, after `base` and its changes.

@@ -13,8 +13,8 @@ use super::edit::{self, ByteRangeEdit, ChangelogEdits};
 use super::scan::{ScannedChangelog, scan_changelogs};
 use super::sessions::SessionLog;
 use super::{
-    MemoryTail, MetadataEnvironment, QuarantineDirectory, corrections, memory_tail, metalogger,
-    report_repair, tails,
+    MetadataEnvironment, QuarantineDirectory, corrections, memory_tail, metalogger, report_repair,
+    tails,
 };
 use crate::host::alert::AlertSeverity;
 use crate::log_message;
@@ -131,9 +131,8 @@ impl ChangelogRepairPlan {
         environment: &MetadataEnvironment,
         newest: Option<&ScannedChangelog>,
     ) -> Result<(), String> {
-        let MemoryTail::Lines(tail) = &environment.memory_tail else { return Ok(()) };
         let (data, from) = (&environment.data_dir, self.changes.next_id);
-        let lines = memory_tail::find_missing_lines(data, tail, from)
+        let lines = memory_tail::find_missing_lines(data, &environment.memory_tail, from)
             .map_err(|e| format!("cannot read the changelog in {}: {e}", data.display()))?;
         self.has_whole_tail = lines.is_some();
         let Some(lines) = lines.filter(|lines| !lines.is_empty()) else { return Ok(()) };

@@ -80,6 +80,26 @@ impl SessionLog {
     }
 }
 
+/// Dates the disconnection of every session back, so that mfsmaster removes it with its locks after
+/// [`RECONNECT_GRACE`]. A `SESDEL` could not be replayed for a session with open files.
+pub(super) fn expire_all(
+    data: &Path,
+    base: &BaseMetadata,
+    replayed: &SessionLog,
+    changes: &mut ChangeSequence,
+) -> Result<(), String> {
+    let path = data.join(&base.name);
+    let saved = read_disconnection_times(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let mut sessions = replayed.sessions.clone();
+    for (session, time) in saved {
+        sessions.entry(session.into()).or_insert(Some(time));
+    }
+
+    let existing = sessions.iter().filter(|(_, time)| time.is_some());
+    let expiry = |(session, _)| (1, format!("SESDISCONNECTED({session})"));
+    append_changes(data, &base.name, changes, &Vec::from_iter(existing.map(expiry)))
+}
+
 /// Makes all sessions outlast the load, if the file system has file locks. Changes are appended
 /// only with `may_append`.
 ///
@@ -206,7 +226,7 @@ fn raise_disconnection_times(path: &Path, earliest: u32) -> io::Result<()> {
     file.set_modified(modified)
 }
 
-/// Returns the disconnection time of each session in a metadata file of MooseFS 3.0.
+/// Returns the disconnection time of each session in a metadata file.
 pub fn read_disconnection_times(path: &Path) -> io::Result<BTreeMap<u32, u64>> {
     Ok(read_saved_sessions(&File::open(path)?)?
         .into_iter()
@@ -246,7 +266,7 @@ fn parse_sessions(
         b"1.2" => (47, 4),
         b"1.3" => (55, 12),
         b"1.4" => (57, 12),
-        b"1.5" => (61, 12),
+        b"1.5" | b"1.6" => (61, 12),
         _ => return None,
     };
     let number_at =
@@ -290,7 +310,7 @@ mod tests {
             Some(vec![SavedSession { id: 1, disconnected_at: 9, time_offset: 163 }])
         );
         assert_eq!(parse_sessions(*b"1.4", &section, 100), None);
-        assert_eq!(parse_sessions(*b"1.6", &section, 100), None);
+        assert_eq!(parse_sessions(*b"1.7", &section, 100), None);
         assert_eq!(parse_sessions(*b"1.5", &section[..section.len() - 1], 100), None);
     }
 }

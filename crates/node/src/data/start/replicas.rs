@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{SocketAddrV4, TcpStream};
+use std::net::SocketAddrV4;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -153,9 +153,7 @@ fn ask(
     answers: &Sender<(SocketAddrV4, Answer)>,
 ) {
     loop {
-        let answer = TcpStream::connect_timeout(&server.into(), CONNECT_TIMEOUT)
-            .map(drop)
-            .and_then(|()| peer::find_replicas(server, wanted));
+        let answer = peer::find_replicas(server, wanted, CONNECT_TIMEOUT);
         let is_final = answer.is_ok() || !retries;
         if answers.send((server, answer)).is_err() || is_final {
             return;

@@ -15,7 +15,7 @@ use signal_hook::iterator::Signals;
 
 use super::handover::{HandoverReply, peer_pid, socket_path, warm_config_path};
 use super::{master_link, status};
-use crate::data::start;
+use crate::data::{preload, rewind, start};
 use crate::host::machine::{self, LocalMachine};
 use crate::host::{files, no_follow, wait};
 use crate::log_message;
@@ -75,6 +75,9 @@ pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
 fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)> {
     let target_version = start::read_start_version(settings)
         .ok_or("the start uses emergency metadata, or its version is unknown")?;
+    if rewind::has_mount_token(settings) && !preload::has_warm_process_library(settings, pid) {
+        return Err("it runs without the library that refuses stale mounts".into());
+    }
     let systemd = SystemdNotifier::from_environment()
         .ok_or("mfsmaster's unit lacks NotifyAccess=main: run mfsctl provision")?;
     let lock = lock_data_directory(settings)?;

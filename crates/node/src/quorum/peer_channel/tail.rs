@@ -13,8 +13,7 @@
 //! know the secret, so the seal of that line covers no nonce. Each ID is accepted only once.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -38,9 +37,7 @@ impl SessionId {
     pub const UNKNOWN: Self = Self(u64::MAX);
 
     pub fn random() -> io::Result<Self> {
-        let mut bytes = [0; 8];
-        File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        Ok(Self((u64::from_ne_bytes(bytes) & MAX_SESSION_ID).max(1)))
+        Ok(Self((crate::host::files::random_number()? & MAX_SESSION_ID).max(1)))
     }
 
     pub fn parse(text: &str) -> Option<Self> {

@@ -42,7 +42,7 @@ fn mounted_side_is_read_in_place() {
     let side = node.ha_stdout(&["side"]);
     let keys: Vec<&str> = side.lines().map_while(|line| Some(line.split_once('=')?.0)).collect();
     let expected = "node time role connection disk peer_role peer_disk mounted listening vip hold \
-                    holding generation kernel read room";
+                    holding generation kernel read mount_token room";
     assert_eq!(keys.join(" "), format!("{expected} metadata metadata metadata"));
     assert_eq!(
         values_of_key(&side, "metadata"),

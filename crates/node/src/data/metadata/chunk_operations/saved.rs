@@ -57,7 +57,7 @@ impl SectionReader<'_> {
 
 impl SavedMetadata {
     pub fn open(data: &Path, base: &BaseMetadata) -> Result<Self, String> {
-        let BaseMetadata { name, version, is_fresh } = base.clone();
+        let BaseMetadata { name, version, is_fresh, .. } = base.clone();
         let file = File::open(data.join(&name)).map_err(|e| format!("cannot read {name}: {e}"))?;
         Ok(Self { file, name, version, is_fresh })
     }

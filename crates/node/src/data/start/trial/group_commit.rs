@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use group_commit::LIBRARY;
-use group_commit::control::ControlField;
+use group_commit::control::{CONTROL_FILE_VARIABLE, ControlField};
 use moosefs::protocol::files::{FileSystemSession, FilesError, SessionKind};
 use node_files::ha;
 
@@ -86,7 +86,7 @@ fn run_test(settings: &HaSettings) -> Result<bool, TrialError> {
     control.allow_batching(true)?;
 
     let mut result = None;
-    let prefix = preload::command_prefix(settings, &control_path);
+    let prefix = preload::command_prefix(settings, &[(CONTROL_FILE_VARIABLE, &control_path)]);
     let exit_status = super::run_trial_master(settings, &prefix, || {
         result = Some(check_running_master(&control, &directory))
     })?;
