@@ -66,6 +66,7 @@ pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
         let is_plain = w.variant == PLAIN_MOOSEFS_4;
         w.boot_lab_with(if is_plain { &["--suite", "trixie"] } else { &[] });
         on_nodes_in_parallel(&NODES, |node| install_packages_and_files(w, node));
+        on_nodes_in_parallel(&NODES[..2], |node| drop(w.sh(node, PREFAULT_MEMORY)));
         on_nodes_in_parallel(&NODES[..2], |node| run_runbook_part(w, node, "volume", 120));
         run_runbook_part(w, "node1", "primary", 120);
         run_runbook_part(w, "node1", "master", 120);
@@ -79,7 +80,6 @@ pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
         w.wait_until("node1", "[ $(grep -c ':24CC .* 01 ' /proc/net/tcp) -ge 3 ]", 90);
         run_runbook_part(w, "node6", "client", 180);
         w.wait_until("node1", "drbd | grep -q ' ds:UpToDate/UpToDate '", 600);
-        on_nodes_in_parallel(&NODES[..2], |node| drop(w.sh(node, PREFAULT_MEMORY)));
     }),
     ("client_starts_writing", |w| start_writer(w, "node6", "/data/upload")),
     ("inventory_is_generated_from_addresses", |w| {
