@@ -1,1 +1,1 @@
-# Generation of these scripts: 98
+# Generation of these scripts: 99

@@ -85,7 +85,9 @@ pub fn wait_until_replicas_replaced(
         let report = take_snapshot(operation).report;
         let state = match endangered(&report) {
             Some(count) if count <= accepted => return Ok(()),
-            Some(count) => format!("{count} chunks have only one replica left, {accepted} before"),
+            Some(count) => {
+                format!("chunks with only one replica left: {count}, and {accepted} before")
+            }
             None => "the master does not answer".to_owned(),
         };
         if time_without_replication(&mut stall, &report) >= REPLICATION_STALL_TIMEOUT

@@ -23,4 +23,6 @@ declare_files! {
     COPY_ROOT = "/run/mfs-jobs/snapshot", WithJobs, Special, WithHa;
     /// The copy of `state.json` that survives a reboot, and the jobs' working files.
     VAR_DIR = "/var/lib/mfs-jobs", WithJobs, Tree, WithHa;
+    /// The default directory of the scheduled backups.
+    BACKUP_DIR = "/var/backups/mfs", WithJobs, Tree, Operator;
 }

@@ -2,6 +2,7 @@
 //! [`JobSchedules`].
 
 use jobs::{Retention, Schedule};
+use node_files::scheduler::BACKUP_DIR;
 
 use super::*;
 use crate::inventory::keys::SectionSchema;
@@ -161,7 +162,7 @@ impl BackupSchedule {
         Some(Self {
             nodes: Vec::new(),
             written_nodes,
-            directory: directory.unwrap_or_else(|| "/var/backups/mfs".to_owned()),
+            directory: directory.unwrap_or_else(|| BACKUP_DIR.to_owned()),
             directory_at: f.position_of("directory"),
             schedule: schedule?,
             keep: keep.unwrap_or(DEFAULT_BACKUP_RETENTION),
