@@ -122,7 +122,10 @@ fn find_presented_token(code: u8, fields: &mut [u8]) -> Option<&mut [u8; 8]> {
         let (length, text) = rest.split_first_chunk_mut()?;
         rest = text.get_mut(u32::from_be_bytes(*length) as usize..)?;
     }
-    matches!(rest.len(), 12 | 28).then_some(rest)?.get_mut(4..)?.first_chunk_mut()
+    let token = matches!(rest.len(), 12 | 28).then_some(rest)?.get_mut(4..)?.first_chunk_mut()?;
+
+    // The file commands and the jobs send zeros for "no former session".
+    (*token != [0; 8]).then_some(token)
 }
 
 /// Sends a reply that mfsmount does not know. After an error status, it would ask for a new session
@@ -220,6 +223,7 @@ mod tests {
 
         assert_eq!(find(b""), None);
         assert_eq!(find(b"sixteen password"), None);
+        assert_eq!(find(&[0; 12]), None);
         assert_eq!(find(b"sesstoken123"), Some(*b"token123"));
         assert_eq!(find(b"sesstoken123sixteen password"), Some(*b"token123"));
     }

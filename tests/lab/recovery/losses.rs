@@ -100,6 +100,7 @@ pub const CLIENT_SCENARIOS: &[LabScenario] = &[
         w.drop_page_cache(CLIENT);
         assert_eq!(w.sh(CLIENT, "cat /mnt/mfs/a /mnt/mfs/b"), "secret\nsecret\n");
 
+        w.mfsctl(&["goal", "get", "/a"], 60).assert_exit(0);
         w.mfsctl(&["status"], 60).assert_exit(1).assert_output(&["stale-mounts", "172.16.1.42"]);
         w.sh(OUTSIDER, "umount -f -l -c /mnt/own; pkill -KILL -x mfsmount; :");
         w.wait_until_healthy(600);
