@@ -27,6 +27,7 @@ pub mod mount_option;
 mod native_line;
 pub mod password;
 pub mod pgp;
+pub mod ports;
 mod reader;
 mod resolve;
 pub mod rule;

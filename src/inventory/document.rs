@@ -112,7 +112,7 @@ impl InventoryDocument {
             .key("repositories", "package repositories")
             .section("repositories", RepositoryConfig::read);
         let firewall = f
-            .key("firewall", "whether ports are opened in the nodes' firewalls; default true")
+            .key("firewall", "no: mfsctl filters no port, and changes no firewall; default yes")
             .bool();
         let exports = f
             .key(

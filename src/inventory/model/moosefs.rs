@@ -27,6 +27,10 @@ pub struct MooseFsConfig {
     /// Whether the web monitor listens on all addresses, and not only on the loopback address.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub cgi_public: bool,
+    /// The networks that may see the web monitor without SSH.
+    pub cgi_networks: Vec<String>,
+    /// Whether the port filter leaves the web monitor alone, as an explicit `cgi_public: yes` asks.
+    pub cgi_unfiltered: bool,
 }
 
 impl MooseFsConfig {
@@ -70,8 +74,12 @@ impl RawMooseFsConfig {
             .text(rule::validate_relative_directory);
         let cgi_port = f.key("cgi_port", "port of the web monitor; default 9425").port();
         let cgi_public = f
-            .key("cgi_public", "no: the web monitor listens only on 127.0.0.1; default yes")
+            .key(
+                "cgi_public",
+                "yes: the web monitor's port is not filtered; no: it listens only on 127.0.0.1",
+            )
             .bool();
+        let cgi_networks = read_web_monitor_networks(f, cgi_public);
         let master = f
             .key("master", "additional settings of mfsmaster.cfg")
             .daemon_settings(MooseFsDaemon::Master);
@@ -109,6 +117,8 @@ impl RawMooseFsConfig {
             data_dir,
             cgi_port,
             cgi_public: cgi_public.unwrap_or(true),
+            cgi_unfiltered: cgi_public == Some(true) && cgi_networks.is_empty(),
+            cgi_networks,
         });
 
         let cgi_port_at = f.position_of("cgi_port");
@@ -116,6 +126,28 @@ impl RawMooseFsConfig {
         let section = values.map(|values| Self { values, master, cgi_port_at, extra_keys });
         (section, metalogger, chunkserver)
     }
+}
+
+/// Reads `cgi_networks`, which contradicts `cgi_public: no`.
+fn read_web_monitor_networks(f: &mut FieldReader<'_, '_>, is_public: Option<bool>) -> Vec<String> {
+    let networks = f
+        .key("cgi_networks", "who may see the web monitor without SSH: addresses or networks")
+        .read_with(ValueShape::text_or_list(), |reader, tree, label| {
+            Some(reader.read_texts(tree, label, true))
+        })
+        .unwrap_or_default();
+
+    for network in &networks {
+        if rule::parse_network_range(&network.value).is_none() {
+            let message = format!("{:?} is not a network", network.value);
+            f.reader.error(network.at, message, "write an address, a.b.c.d/len or from-to");
+        }
+    }
+    if let (Some(first), Some(false)) = (networks.first(), is_public) {
+        let message = "with `cgi_public: no`, the web monitor does not listen on the network";
+        f.reader.error(first.at, message, "remove `cgi_public` or `cgi_networks`");
+    }
+    networks.into_iter().map(|network| network.value).collect()
 }
 
 /// Reads a MooseFS version line, such as `3.0` or `4`.

@@ -1,0 +1,173 @@
+//! The TCP ports on which a node's daemons listen, and who may connect to them. The entry points
+//! are [`node_ports`] and [`is_admitted`].
+//!
+//! The stage [`STAGE`] of `provision` applies the result: it loads the port filter, and opens the
+//! ports to the same sources in a firewall that is active on the node.
+
+use std::net::Ipv4Addr;
+
+use ipnet::{Ipv4Net, Ipv4Subnets};
+
+use super::layout::high_availability::is_witness;
+use super::layout::moosefs::{
+    CLIENT_PORT, master_port, port_for_chunkservers, port_for_metaloggers,
+};
+use super::model::{Cluster, Node, NodeRole};
+use super::rule::parse_network_range;
+
+/// The stage of the playbook `provision` that decides who reaches the ports, for `--only`.
+pub const STAGE: &str = "firewall";
+
+/// What a port serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Service {
+    /// The master's port for mounts and administrative commands.
+    Clients,
+    /// The master's port for chunkservers.
+    Chunkservers,
+    /// The master's port for metaloggers, backups and the warm standby.
+    Metaloggers,
+    /// A chunkserver's port.
+    Chunks,
+    WebMonitor,
+    /// DRBD's port.
+    Replication,
+    /// The port of a witness, or the one on which an HA agent answers its peer.
+    Votes,
+    /// The port for the results of scheduled jobs.
+    Jobs,
+}
+
+impl Service {
+    /// Returns its name in messages.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Clients => "clients",
+            Self::Chunkservers => "chunkservers",
+            Self::Metaloggers => "metaloggers",
+            Self::Chunks => "chunks",
+            Self::WebMonitor => "web monitor",
+            Self::Replication => "replication",
+            Self::Votes => "votes",
+            Self::Jobs => "jobs",
+        }
+    }
+}
+
+/// A port of a node, with the sources that need it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodePort {
+    pub number: u16,
+    pub service: Service,
+    /// The networks that need the port, sorted and merged. `0.0.0.0/0` stands for everybody. A node
+    /// always reaches its own ports, whether or not it is listed.
+    pub sources: Vec<Ipv4Net>,
+}
+
+impl NodePort {
+    pub fn admits(&self, address: Ipv4Addr) -> bool {
+        self.sources.iter().any(|network| network.contains(&address))
+    }
+
+    /// Returns whether the port filter closes the port to anybody.
+    pub fn is_filtered(&self, cluster: &Cluster) -> bool {
+        let admits_everybody = self.sources.contains(&Ipv4Net::default())
+            || (self.service == Service::WebMonitor && cluster.moosefs.cgi_unfiltered);
+        cluster.firewall && !admits_everybody
+    }
+
+    /// Adds `network` to the sources.
+    pub fn admit(&mut self, network: Ipv4Net) {
+        self.sources.push(network);
+        self.sources = Ipv4Net::aggregate(&self.sources);
+    }
+}
+
+/// Returns the ports of the node's roles, sorted by number.
+pub fn node_ports(cluster: &Cluster, node: &Node) -> Vec<NodePort> {
+    let mut services = Vec::new();
+    if node.has_role(NodeRole::Master) {
+        services.extend([
+            (master_port(cluster, "MATOCL_LISTEN_PORT", CLIENT_PORT), Service::Clients),
+            (port_for_chunkservers(cluster), Service::Chunkservers),
+            (port_for_metaloggers(cluster), Service::Metaloggers),
+            (cluster.moosefs.cgi_port, Service::WebMonitor),
+            (cluster.drbd.port, Service::Replication),
+        ]);
+    }
+    if node.has_role(NodeRole::Master) || is_witness(cluster, node) {
+        services.push((cluster.ha.witness_port, Service::Votes));
+    }
+    if cluster.runs_jobs(node) {
+        services.push((cluster.jobs_port(), Service::Jobs));
+    }
+    services.extend(node.chunkservers().map(|server| (server.port(), Service::Chunks)));
+    services.sort_unstable();
+
+    let with_sources = |(number, service)| NodePort {
+        number,
+        service,
+        sources: service_sources(cluster, node, service),
+    };
+    services.into_iter().map(with_sources).collect()
+}
+
+/// Returns whether the port filters of both masters let `address` reach their port for `service`.
+pub fn is_admitted(cluster: &Cluster, service: Service, address: Ipv4Addr) -> bool {
+    cluster.masters().into_iter().all(|master| {
+        let is_own = cluster.source_addresses(master).any(|own| own == address);
+        let admits = |port: &NodePort| port.admits(address) || !port.is_filtered(cluster);
+        let ports = node_ports(cluster, master);
+
+        is_own
+            || address.is_loopback()
+            || ports.iter().filter(|port| port.service == service).all(admits)
+    })
+}
+
+/// Returns the networks that need `service` on `node`.
+fn service_sources(cluster: &Cluster, node: &Node, service: Service) -> Vec<Ipv4Net> {
+    let connects = |other: &&Node| {
+        let is_master = other.has_role(NodeRole::Master);
+        match service {
+            Service::Clients | Service::Chunks => true,
+            Service::Chunkservers => other.has_role(NodeRole::Chunkserver),
+            Service::Metaloggers => {
+                is_master || other.has_role(NodeRole::Metalogger) || cluster.stores_backups(other)
+            }
+            Service::WebMonitor | Service::Replication | Service::Votes => is_master,
+            // The masters read the results of all jobs, and the other nodes ask the masters whether
+            // expiry is paused.
+            Service::Jobs => {
+                is_master || (node.has_role(NodeRole::Master) && cluster.runs_jobs(other))
+            }
+        }
+    };
+    let nodes = cluster.nodes.iter().filter(connects);
+    let hosts = nodes.flat_map(|other| outgoing_addresses(cluster, other)).map(Ipv4Net::from);
+
+    let named: Vec<&String> = match service {
+        Service::Clients | Service::Chunks => {
+            cluster.exports.iter().map(|export| &export.network).collect()
+        }
+        Service::WebMonitor => cluster.moosefs.cgi_networks.iter().collect(),
+        _ => Vec::new(),
+    };
+    let networks = named.into_iter().flat_map(|network| parse_prefixes(network));
+    Ipv4Net::aggregate(&hosts.chain(networks).collect())
+}
+
+/// Returns the addresses from which the node's daemons may connect.
+fn outgoing_addresses(cluster: &Cluster, node: &Node) -> Vec<Ipv4Addr> {
+    let settings = node.chunkservers().map(|server| server.settings()).chain([&node.metalogger]);
+    let bound = settings.filter_map(|settings| settings.get("BIND_HOST")?.parse::<Ipv4Addr>().ok());
+
+    let bound = bound.filter(|address| !address.is_unspecified());
+    cluster.source_addresses(node).chain(bound).collect()
+}
+
+/// Returns the prefixes that make up a network in the notation of mfsexports.cfg.
+fn parse_prefixes(network: &str) -> impl Iterator<Item = Ipv4Net> {
+    let range = parse_network_range(network).into_iter();
+    range.flat_map(|(first, last)| Ipv4Subnets::new(first.into(), last.into(), 0))
+}
