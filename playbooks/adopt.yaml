@@ -31,18 +31,18 @@ stages:
   - id: witnesses
     title: Witnesses
     on: witnesses
-    steps: [firewall, witness]
+    steps: [firewall-admit, port-filter-admit, witness]
   - id: standby
     title: The standby is prepared
     on: standby
     after: [barred, witnesses]
-    steps: [selinux, adopt-release, adopt-volume, firewall, master-unit, adopt-config, exports, ha-files, drbd-module, drbd-config, drbd-up, keepalived-config]
+    steps: [selinux, adopt-release, adopt-volume, firewall-admit, port-filter-admit, master-unit, adopt-config, exports, ha-files, drbd-module, drbd-config, drbd-up, keepalived-config]
     undo: [adopt-undo]
   - id: serving
     title: The active master gets the HA agent and keeps serving
     on: active
     after: [standby]
-    steps: [selinux, adopt-release, adopt-volume, firewall, master-unit, adopt-config, exports, ha-files, drbd-module, drbd-config, drbd-up, keepalived-config, ha-units]
+    steps: [selinux, adopt-release, adopt-volume, firewall-admit, port-filter-admit, master-unit, adopt-config, exports, ha-files, drbd-module, drbd-config, drbd-up, keepalived-config, ha-units]
     undo: [adopt-undo]
   - id: joins
     title: The standby joins

@@ -4,7 +4,7 @@ stages:
   - id: packages
     title: Packages
     on: all
-    steps: [hostname, repository, packages, selinux, firewall]
+    steps: [hostname, firewall-admit, port-filter-admit, repository, packages, selinux]
   - id: witnesses
     title: Witnesses
     on: witnesses
@@ -12,7 +12,7 @@ stages:
   - id: storage
     title: Metadata volume
     on: masters
-    steps: [lvm]
+    steps: [convert-port-filter, lvm]
   - id: drbd
     title: Replication
     on: masters

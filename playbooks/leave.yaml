@@ -19,6 +19,10 @@ stages:
     title: The chunkserver stops using the data directory
     on: chunkservers
     steps: [leaving-noted, chunkserver-config, chunk-disks, chunkserver-running, disk-detached]
+  - id: ports
+    title: The node's port filter and its firewall rules are removed
+    on: all
+    steps: [removal-firewall, removal-port-filter]
   - id: back
     title: The removal is cancelled
     on: all

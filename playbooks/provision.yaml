@@ -5,6 +5,10 @@ stages:
     title: Names
     on: all
     steps: [hostname, not-left, hosts-file]
+  - id: firewall
+    title: Ports admit only who needs them
+    on: all
+    steps: [firewall, port-filter]
   - id: repositories
     title: Package repositories
     on: all
@@ -13,10 +17,6 @@ stages:
     title: Packages
     on: all
     steps: [packages, selinux]
-  - id: firewall
-    title: Firewalls
-    on: all
-    steps: [firewall]
   - id: storage
     title: Metadata volume
     on: masters
@@ -110,9 +110,14 @@ stages:
     after: [serving]
     after-any: [chunkservers]
     steps: [chunkservers-joined]
+  - id: protection
+    title: Users are kept apart
+    on: active
+    after: [serving]
+    steps: [protection]
   - id: tenants
     title: Tenants
-    on: first-client
+    on: active
     after: [serving]
     steps: [tenants]
   - id: clients

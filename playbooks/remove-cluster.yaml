@@ -44,4 +44,4 @@ stages:
     title: Files of mfsctl are removed
     on: all
     after: [data]
-    steps: [removal-names, removal-firewall, removal-selinux, removal-files]
+    steps: [removal-names, removal-firewall, removal-port-filter, removal-selinux, removal-files]

@@ -29,7 +29,7 @@ stages:
     title: The programs and units of mfsctl are removed
     on: all
     after: [replication]
-    steps: [removal-selinux, removal-files]
+    steps: [convert-port-filter-undo, removal-selinux, removal-files]
   - id: finished
     title: The removal is finished
     on: all

@@ -45,6 +45,7 @@ pub mod open_files;
 pub mod oplog;
 pub mod package;
 pub mod package_offers;
+pub mod port_filter;
 pub mod reachability;
 pub mod release;
 pub mod requirements;
@@ -52,6 +53,7 @@ pub mod restore;
 pub mod scheduler;
 pub mod support;
 pub mod system;
+pub mod tenants;
 #[cfg(test)]
 pub mod testing;
 pub mod unit;
@@ -258,12 +260,15 @@ pub struct HostFacts {
     pub network: network::NetworkFacts,
     /// The active firewall and what it allows. Collected only when a plan is made.
     pub firewall: firewall::FirewallFacts,
+    pub port_filter: port_filter::PortFilterFacts,
     /// Masters only: DRBD and its backing volume.
     pub drbd: drbd::DrbdFacts,
     /// The installed node program, on the nodes that may need it.
     pub node_program: node_program::NodeProgramFacts,
     /// Masters only: the state of the HA agent.
     pub ha_agent: ha_agent::HaAgentFacts,
+    /// The tenants' directories and their owners.
+    pub tenants: tenants::TenantFacts,
     /// Witnesses only: the stored vote and checkpoints.
     pub witness: witness::WitnessFacts,
     /// Masters only: when the maintenance mode of each chunkserver expires.

@@ -8,6 +8,7 @@
 //! The submodules also hold the preflight checks and the other diagnoses that commands derive from
 //! the same facts.
 
+pub mod access;
 pub mod adoption;
 pub mod catalogue;
 pub mod chunkserver_view;
@@ -253,7 +254,9 @@ const RULES: &[HealthRule] = &[
     ("configuration", rejected_config::check_configuration_accepted),
     ("chunk-disks", rules::storage::check_chunk_directories),
     ("node-space", rules::resources::check_node_resources),
+    ("open-exports", rules::exports::check_open_exports),
     ("secret-files", rules::settings::check_secret_files),
+    ("port-filter", rules::port_filter::check_port_filters),
     ("boot", rules::boot::check_boot_readiness),
     ("scripts", rules::versions::check_script_versions),
     ("packages", rules::versions::check_package_versions),

@@ -122,6 +122,7 @@ impl StageSelector {
 /// The name and the YAML source of each playbook that is built into mfsctl.
 pub const EMBEDDED_PLAYBOOKS: &[(&str, &str)] = &[
     ("provision", include_str!("../playbooks/provision.yaml")),
+    ("admit", include_str!("../playbooks/admit.yaml")),
     ("adopt", include_str!("../playbooks/adopt.yaml")),
     ("convert", include_str!("../playbooks/convert.yaml")),
     ("source-builds", include_str!("../playbooks/source-builds.yaml")),

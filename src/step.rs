@@ -113,6 +113,8 @@ pub struct RunOptions {
     pub unmount: moosefs::unmount::UnmountRequest,
     /// Whether remounts are left to a later run, because the operator has not agreed to them.
     pub defers_remounts: bool,
+    /// Whether the root directory keeps its mode, because its file system was just converted.
+    pub keeps_root_mode: bool,
     /// The nodes whose chunkservers may restart in order to follow `chunkservers.sync_writes`.
     pub restarting_nodes: BTreeSet<String>,
     /// The removal of the cluster that the operator confirmed.
@@ -228,6 +230,7 @@ pub const ALL_STEPS: &[&[StepDefinition]] = &[
     os::repository::STEPS,
     os::package::STEPS,
     os::firewall::STEPS,
+    os::port_filter::STEPS,
     os::selinux::STEPS,
     storage::lvm::STEPS,
     storage::filesystem::STEPS,
@@ -243,6 +246,7 @@ pub const ALL_STEPS: &[&[StepDefinition]] = &[
     moosefs::chunk_disk::STEPS,
     moosefs::chunk_commit::STEPS,
     moosefs::chunkserver::STEPS,
+    moosefs::protection::STEPS,
     moosefs::tenant::STEPS,
     moosefs::client::STEPS,
     moosefs::unmount::STEPS,

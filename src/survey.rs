@@ -14,7 +14,7 @@ use crate::fact::holder::{self, HoldersByMount, MountUse};
 use crate::fact::{
     FactError, HostFacts, ProbeOutputs, ShellProbe, block, chunk_commit, drbd, file, firewall,
     ha_agent, identity, inventory_copy, journal, maintenance, moosefs, mount, network,
-    node_program, open_files, package, scheduler, system, unit, witness,
+    node_program, open_files, package, port_filter, scheduler, system, tenants, unit, witness,
 };
 use crate::inventory::layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -27,7 +27,7 @@ const LIVE_SURVEY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The probes whose output is file content and must be preserved byte for byte.
 const BINARY_PROBES: &[&str] = &["files"];
 /// The probes that only planning needs.
-const PLANNING_PROBES: &[&str] = &["block", firewall::NAME, inventory_copy::NAME];
+const PLANNING_PROBES: &[&str] = &[tenants::NAME, "block", firewall::NAME, inventory_copy::NAME];
 /// The probes that a live view omits.
 const EXPENSIVE_PROBES: &[&str] = &[
     "files",
@@ -36,6 +36,8 @@ const EXPENSIVE_PROBES: &[&str] = &[
     "pending",
     "program",
     firewall::NAME,
+    port_filter::NAME,
+    tenants::NAME,
     witness::NAME,
     inventory_copy::NAME,
 ];
@@ -49,6 +51,7 @@ const LOGGED_PROBES: &[&str] = &[
     "maintenance",
     "network",
     "pending",
+    port_filter::NAME,
     "program",
     "system",
     "units",
@@ -79,6 +82,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         ),
         mount::mount_probe(&layout::storage::device_mount_points(cluster, node), &paths),
         firewall::firewall_probe(node.address),
+        port_filter::port_filter_probe(cluster, node),
         ShellProbe { name: "pending".to_owned(), script: pending_work_probe(cluster, node) },
     ];
 
@@ -87,7 +91,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         probes.push(identity::identity_probe(&first.id_file(), &disks));
     }
     probes.extend(chunk_commit::chunk_commit_probe(node));
-    if needs_network_facts(node) {
+    if needs_network_facts(cluster, node) {
         probes.push(network::network_probe());
     }
     if node.has_role(NodeRole::Master) {
@@ -102,6 +106,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         ]);
     }
 
+    probes.extend(tenants::tenants_probe(cluster, node));
     if layout::high_availability::is_witness(cluster, node) {
         probes.push(witness::witness_probe(&layout::high_availability::witness_vote_file(cluster)));
     }
@@ -122,9 +127,11 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
     probes
 }
 
-fn needs_network_facts(node: &Node) -> bool {
+fn needs_network_facts(cluster: &Cluster, node: &Node) -> bool {
     node.has_role(NodeRole::Master)
-        || node.chunkservers().any(|server| server.listen_address().is_some())
+        || node.chunkservers().any(|server| {
+            server.listen_address().is_some() || *server.endpoint(cluster).ip() != node.address
+        })
 }
 
 /// Returns the probes of a node without the `omitted` ones. The file that records whether the node
@@ -179,12 +186,14 @@ pub fn parse_host_facts(
         blocks: block::parse_block_devices(output_of("block")?)?,
         mounts: mount::parse_mounts(output_of("mounts")?)?,
         firewall: firewall::parse_firewall(output_of(firewall::NAME)?)?,
+        port_filter: port_filter::parse_port_filter(output_text(outputs, port_filter::NAME)),
         node_program: node_program::parse_node_program_facts(output_text(outputs, "program")),
         chunk_commit: chunk_commit::parse_chunk_commit_states(output_text(
             outputs,
             chunk_commit::NAME,
         )),
         witness: witness::parse_witness_facts(output_text(outputs, witness::NAME))?,
+        tenants: tenants::parse_tenant_facts(output_text(outputs, tenants::NAME)),
         jobs: outputs.get(scheduler::NAME).map(scheduler::parse_jobs_state),
         inventory_copy_checksum: inventory_copy::parse_inventory_copy_checksum(output_text(
             outputs,
@@ -215,7 +224,7 @@ pub fn parse_host_facts(
     if let Some(ids) = outputs.get("identity") {
         facts.identity = identity::parse_identity(&ids.text)?;
     }
-    if needs_network_facts(node) {
+    if needs_network_facts(cluster, node) {
         facts.network = network::parse_network(output_of("network")?)?;
     }
     if node.has_role(NodeRole::Master) {
@@ -381,7 +390,7 @@ pub fn survey_for_health(
         cluster,
         node,
         transport,
-        if node.has_role(NodeRole::Master) { &["block"] } else { PLANNING_PROBES },
+        if node.has_role(NodeRole::Master) { &["block", tenants::NAME] } else { PLANNING_PROBES },
         SURVEY_TIMEOUT,
     )
 }

@@ -1,6 +1,7 @@
 //! `mfsctl doctor`: checks the cluster for every known fault, and reports each with its id, the
 //! measurement and the fix. The entry point is [`run_doctor`].
 
+mod direct;
 mod examine;
 mod explain;
 mod fix;
@@ -20,10 +21,10 @@ use crate::report::{self, table};
 /// Check for every known fault, and show how to fix it
 ///
 /// Checks more than `status`: clocks, the ports that the roles need between all
-/// nodes (including those needed after a failover), MTU, firewalls, other hosts
-/// that use the virtual IP, systemd units, incomplete changelogs, permissions of
-/// files with secrets, and pending changes of `provision`. Changes nothing without
-/// --fix.
+/// nodes (including those needed after a failover), that the ports are closed to
+/// others, MTU, firewalls, other hosts that use the virtual IP, systemd units,
+/// incomplete changelogs, permissions of files with secrets, and pending changes of
+/// `provision`. Changes nothing without --fix.
 ///
 /// --fix makes only repairs that need no decision and move no service: units at
 /// boot, modified unit files, permissions of files with secrets, temporary files of

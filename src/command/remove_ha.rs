@@ -29,8 +29,9 @@ use crate::workflow::outcome::finish_convergence;
 /// virtual IP as a fixed address, so clients wait once and stay mounted.
 ///
 /// The HA agent, keepalived, DRBD, the witnesses, alerts and scheduled jobs are
-/// then removed. MooseFS's configuration, its other daemons, the mounts and the
-/// logical volumes stay. You can interrupt the command and run it again.
+/// then removed. MooseFS's configuration, its other daemons, the port filter, the
+/// mounts and the logical volumes stay. You can interrupt the command and run it
+/// again.
 ///
 /// The command is refused unless the active master holds the quorum and answers,
 /// and also if the standby's volume has changes that the active master lacks.
@@ -97,6 +98,12 @@ pub fn run_remove_ha(context: &CommandContext, args: &RemoveHaArgs) -> Result<()
             "{} serves alone at {}; the unit moosefs-address assigns that address at boot",
             master.name, cluster.vip.address
         ));
+        if cluster.firewall {
+            operation.monitor.print_note(
+                "the port filter stays; to admit a machine, add it to /etc/mfs-ports.conf on each \
+                 server, and run `mfs-ports load`",
+            );
+        }
     }
     finish_convergence(&mut operation, &results, "running without high availability")
 }

@@ -44,6 +44,16 @@ impl<'a> PlaybookJob<'a> {
         Ok(Self { playbook, cluster, scope, options, state, plan })
     }
 
+    /// Returns the servers whose ports must admit new nodes or networks before this job runs.
+    pub fn admitting_servers(&self) -> BTreeSet<String> {
+        let Self { playbook, cluster, state, scope, plan, .. } = self;
+        plan::find_admitting_servers(&playbook.name, cluster, state, scope, &plan.hosts)
+    }
+
+    pub fn cluster(&self) -> &'a Cluster {
+        self.cluster
+    }
+
     /// Changes the options of the run and computes the plan again.
     pub fn change_options(&mut self, change: impl FnOnce(&mut RunOptions)) -> Result<()> {
         change(&mut self.options);

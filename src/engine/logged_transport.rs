@@ -232,6 +232,10 @@ impl Transport for LoggedTransport {
         self.inner.attach_terminal(command)
     }
 
+    fn direct_route(&mut self) -> Option<remote::ssh::DirectRoute> {
+        self.inner.direct_route()
+    }
+
     fn needs_reconnect(&self) -> bool {
         self.inner.needs_reconnect()
     }

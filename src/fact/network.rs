@@ -58,7 +58,8 @@ impl NetworkFacts {
 }
 
 /// Builds the probe for addresses and listening ports, which starts at most two processes. The
-/// survey of a managed cluster runs it only on masters, and on chunkservers that listen on one address.
+/// survey of a managed cluster runs it only on masters, and on chunkservers that listen on one
+/// address or use a storage network.
 ///
 /// Finding a port's owner means examining every process, so that is done only while DRBD is not up
 /// and may not own its port; for DRBD 9 only its device shows that. Otherwise, and without `ss`,

@@ -7,13 +7,14 @@ use moosefs::metadata::MetadataFileKind;
 
 use super::local::NodeLocalState;
 use super::{ClusterReport, HaAgentView, MetaloggerCopyView, NodeView};
-use crate::fact::HostFacts;
 use crate::fact::ha_agent::HaAgentFacts;
 use crate::fact::ha_report::{PromotionObstacle, REJECTED_SETTINGS_KIND};
 use crate::fact::moosefs::MetadataHeader;
+use crate::fact::{HostFacts, port_filter};
 use crate::inventory::layout::high_availability::KEEPALIVED_UNIT;
-use crate::inventory::layout::moosefs::{MASTER_UNIT, port_for_metaloggers};
+use crate::inventory::layout::moosefs::MASTER_UNIT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::inventory::ports::{Service, node_ports};
 use crate::step::moosefs::client::is_mount_served;
 use crate::step::moosefs::departure::{self, DepartureStage};
 use crate::step::os::firewall::{self, FirewallOpening};
@@ -166,35 +167,37 @@ pub fn standby_firewall_obstacle(
     (!blocked.is_empty()).then(|| PromotionObstacle::new("firewall", reason))
 }
 
-/// Returns the ports of the master role that a node's firewall blocks. It is empty if mfsctl does
-/// not manage firewalls.
+/// Returns the ports of the master role that a node's firewall or port filter closes to another node
+/// that needs them. It is empty if mfsctl does not manage firewalls.
 ///
 /// The ports of the web monitor, the witnesses and the jobs are left out, because no file access
 /// depends on them. So are the ports of other roles, which may differ between the masters, and the
 /// metalogger port if only a warm standby or a backup needs it.
 fn blocked_master_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<String> {
-    let master = Node { roles: BTreeSet::from([NodeRole::Master]), ..node.clone() };
-    let closed = firewall::find_closed_openings(cluster, &master, &facts.firewall)
-        .filter(|_| cluster.firewall)
-        .map(|(_, closed)| closed);
-    let is_metalogger = |source| {
-        cluster.nodes_with_role(NodeRole::Metalogger).any(|node| Some(node.address) == source)
-    };
-    let needed = closed
-        .into_iter()
-        .flatten()
-        .filter(|opening| {
-            opening.port != Some(port_for_metaloggers(cluster)) || is_metalogger(opening.source)
-        })
-        .filter(|opening| {
-            ![
-                Some(cluster.moosefs.cgi_port),
-                Some(cluster.ha.witness_port),
-                Some(cluster.jobs_port()),
-            ]
-            .contains(&opening.port)
-        });
-    needed.map(|opening| FirewallOpening { source: None, ..opening }.to_string()).collect()
+    if !cluster.firewall {
+        return BTreeSet::new();
+    }
+
+    let peer = cluster.peer(node).address;
+    let mut needed = vec![FirewallOpening { port: None, source: Some(peer.into()) }];
+    let mut blocked = Vec::new();
+    for port in node_ports(cluster, node) {
+        let connects = |other: &&Node| match port.service {
+            Service::Metaloggers => other.has_role(NodeRole::Metalogger),
+            Service::Clients | Service::Chunkservers | Service::Replication => {
+                port.admits(other.address)
+            }
+            Service::Chunks | Service::WebMonitor | Service::Votes | Service::Jobs => false,
+        };
+        for other in cluster.nodes.iter().filter(|other| other.name != node.name).filter(connects) {
+            let opening = FirewallOpening::tcp(port.number, other.address.into());
+            let is_filtered = port_filter::is_blocked(facts, port.number, other.address);
+            if is_filtered { &mut blocked } else { &mut needed }.push(opening);
+        }
+    }
+
+    blocked.extend(firewall::find_closed_among(cluster, node, facts, needed));
+    blocked.iter().map(|opening| FirewallOpening { source: None, ..*opening }.to_string()).collect()
 }
 
 /// Builds the view of a master's HA agent, including the texts that summarize its state.

@@ -2,6 +2,8 @@
 //! expected to be closed now, and the results of probing them. Start with [`required_port_probes`]
 //! and [`evaluate_port_probes`].
 
+pub mod outside;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -24,6 +26,8 @@ pub enum ExpectedPortState {
     /// Nothing listens now, for the given reason. The machine must still refuse the connection
     /// instead of dropping it.
     Closed(String),
+    /// The source is not admitted, so its connection must get no answer or be rejected.
+    Filtered,
     /// The expected state is unknown, for the given reason.
     Either(String),
     /// The port is not probed, because an established connection proves that it works.
@@ -52,6 +56,9 @@ impl PortProbe {
             (ExpectedPortState::InUse, _) => Some(true),
             (_, None | Some(PortReachability::Unknown)) | (ExpectedPortState::Either(_), _) => None,
             (ExpectedPortState::Open, Some(actual)) => Some(actual == PortReachability::Open),
+            // A port without a listener refuses a connection, and so do some firewalls.
+            (ExpectedPortState::Filtered, Some(PortReachability::Refused)) => None,
+            (ExpectedPortState::Filtered, Some(actual)) => Some(actual != PortReachability::Open),
             // Something else listens there, which is not a matter for this rule.
             (ExpectedPortState::Closed(_), Some(PortReachability::Open)) => None,
             (ExpectedPortState::Closed(_), Some(actual)) => {
@@ -230,6 +237,8 @@ pub fn record_probe_results(
 /// port.
 pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec<Finding> {
     let mut findings = Findings { rule: "ports", items: Vec::new() };
+    outside::report_exposed_ports(probes, &mut findings);
+
     let mut groups: BTreeMap<(&str, Ipv4Addr, u16), Vec<&PortProbe>> = BTreeMap::new();
     for probe in probes {
         groups.entry((&probe.to, probe.address, probe.port)).or_default().push(probe);
@@ -322,6 +331,7 @@ mod tests {
                 PortReachability::Open
             }
             ExpectedPortState::Closed(_) => PortReachability::Refused,
+            ExpectedPortState::Filtered => PortReachability::Timeout,
         }
     }
 

@@ -15,10 +15,9 @@ use crate::fact::reachability::{PortReachability, ReachabilityByTarget};
 use crate::fact::requirements::{Interference, RequirementFacts};
 use crate::fact::system::{SelinuxState, SystemFacts};
 use crate::inventory::layout::high_availability::is_witness;
-use crate::inventory::layout::moosefs::port_for_chunkservers;
 use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::inventory::ports::{NodePort, Service, node_ports};
 use crate::step::StepView;
-use crate::step::os::firewall::required_openings;
 use crate::step::os::package::{can_install, missing_moosefs_packages};
 use crate::step::os::repository::package_source_name;
 
@@ -109,17 +108,11 @@ pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node
     for other in others.clone().filter(|other| {
         is_master || (other.has_role(NodeRole::Master) && !uses_separate_network(cluster, node))
     }) {
-        let uses_public_port = |port: u16| match port {
-            _ if port == port_for_chunkservers(cluster) => node.has_role(NodeRole::Chunkserver),
-            _ => is_master || node.has_role(NodeRole::Client),
+        let is_used = |port: &NodePort| match port.service {
+            Service::Clients | Service::Chunks => is_master || node.has_role(NodeRole::Client),
+            _ => port.admits(node.address),
         };
-        let ports = required_openings(cluster, other).into_iter().filter_map(|opening| {
-            opening.port.filter(|port| {
-                opening
-                    .source
-                    .map_or_else(|| uses_public_port(*port), |source| source == node.address)
-            })
-        });
+        let ports = node_ports(cluster, other).into_iter().filter(is_used).map(|port| port.number);
         // The cluster works without its web monitor. Only for alerts must the masters reach the
         // storage network.
         let is_required = |port: &u16| {

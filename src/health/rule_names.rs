@@ -10,7 +10,13 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
         "Checks that each master's host name matches its name in the inventory, which DRBD's \
          configuration uses.",
     ),
+    (
+        "port-filter",
+        "Checks that each installed port filter is loaded, starts at boot, and admits every node \
+         and network that needs a port.",
+    ),
     ("clock", "Checks that each node's clock is within 2 seconds of the median of all nodes."),
+    ("open-exports", "Checks that no export admits every address."),
     ("vip-holder", "Checks that exactly one master holds the virtual IP."),
     ("drbd-primary", "Checks that exactly one master is DRBD Primary."),
     ("drbd-connection", "Checks that DRBD is up and connected on both masters."),

@@ -261,6 +261,7 @@ pub fn healthy_report() -> ClusterReport {
     for node in cluster.nodes_with_role(NodeRole::Chunkserver) {
         report.set_chunk_commit_state(&node.name, &testing::active_chunk_commit());
     }
+    load_port_filters(&mut report);
     report
 }
 
@@ -277,7 +278,16 @@ pub fn report_with_instance() -> ClusterReport {
 
     report.master_report_mut().chunkservers.push(entry);
     report.set_chunk_commit_state("node3", &testing::active_chunk_commit());
+    load_port_filters(&mut report);
     report
+}
+
+/// Gives each server of the report the port filter that its inventory asks for.
+pub fn load_port_filters(report: &mut ClusterReport) {
+    let cluster = report.inventory.clone();
+    for node in &cluster.nodes {
+        testing::load_port_filter(&cluster, node, report.facts_mut(&node.name));
+    }
 }
 
 /// Returns the report of a healthy cluster in which memory commit is active.

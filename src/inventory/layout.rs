@@ -8,12 +8,13 @@ pub mod high_availability;
 pub mod logs;
 pub mod maintenance;
 pub mod moosefs;
+pub mod port_filter;
 pub mod scheduler;
 pub mod storage;
 
 use std::collections::BTreeSet;
 
-pub use node_files::operations::{INVENTORY_COPY, JOURNAL_FILE, LOCK_FILE, PENDING_DIR};
+pub use node_files::operations::{INVENTORY_COPY, JOURNAL_FILE, LOCK_FILE, PENDING_DIR, RETIRED_SECRETS};
 pub use node_files::system::{NFTABLES_CONF, NFTABLES_CONF_EL};
 
 use self::{high_availability::*, moosefs::*, storage::*};
@@ -103,6 +104,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
     ]);
     add(&HOSTS_TEMPLATES);
     add(&scheduler::FILES);
+    add(&port_filter::FILES);
     add(&[
         NFTABLES_CONF,
         NFTABLES_CONF_EL,
@@ -113,7 +115,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         high_availability::SELINUX_MODULE,
     ]);
     if node.has_role(NodeRole::Master) {
-        add(&[ELREPO_REPO, ELREPO_KEY, &cluster.mount_point]);
+        add(&[ELREPO_REPO, ELREPO_KEY, RETIRED_SECRETS, &cluster.mount_point]);
         add(&[MASTER_CFG, EXPORTS_CFG, TOPOLOGY_CFG]);
         add(if cluster.moosefs.version == VersionLine::V4 {
             &[GUI_CFG, CGI_DROP_IN, IP_MAP_CFG]
@@ -146,11 +148,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
     }
     node.disks.iter().for_each(|disk| add(&[FSTAB, &disk.path]));
     if node.has_role(NodeRole::Client) {
-        add(if creates_tenant_directories(cluster, node) {
-            &[FUSE_MODULE, TENANTS_STAMP]
-        } else {
-            &[FUSE_MODULE]
-        });
+        add(&[FUSE_MODULE]);
         add(&[MOUNT_GUARD_SCRIPT, MOUNT_GUARD_UNIT_FILE, GUARDED_MOUNTS]);
         node.mounts.iter().for_each(|mount| add(&[&mount_options_path(mount)]));
     }
@@ -160,6 +158,7 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
 /// Returns every systemd unit that any step inspects on a node.
 pub fn managed_units(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut units = BTreeSet::from_iter(boot_units(cluster, node));
+    units.insert(port_filter::UNIT.to_owned());
     if node.has_role(NodeRole::Chunkserver) {
         units.insert(CHUNKSERVER_UNIT.to_owned());
     }

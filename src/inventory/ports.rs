@@ -171,3 +171,90 @@ fn parse_prefixes(network: &str) -> impl Iterator<Item = Ipv4Net> {
     let range = parse_network_range(network).into_iter();
     range.flat_map(|(first, last)| Ipv4Subnets::new(first.into(), last.into(), 0))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inventory::parse_inventory_text;
+
+    const INVENTORY: &str = "
+name: ports
+vip: 10.0.0.10
+masters: {disk: /dev/sdb}
+drbd: {secret: drbd-secret}
+moosefs: {auth: auth-code}
+ha: {witness_secret: witness-secret}
+exports: [{network: 10.5.0.3-10.5.0.6, path: /}]
+chunkservers: {disks: [/mnt/mfs1]}
+jobs: {backup: {nodes: [backup]}}
+nodes:
+  m1: {address: 10.0.0.1, roles: [master]}
+  m2: {address: 10.0.0.2, roles: [master]}
+  cs: {address: 10.0.0.3, roles: [chunkserver], storage_address: 10.1.0.3}
+  backup: {address: 10.0.0.4, roles: [chunkserver]}
+  log: {address: 10.0.0.5, roles: [metalogger], metalogger: {BIND_HOST: 10.1.0.5}}
+  client: {address: 10.0.0.6, roles: [client]}
+";
+
+    fn parse(from: &str, to: &str) -> Option<Cluster> {
+        parse_inventory_text("ports.yaml", &INVENTORY.replace(from, to)).ok().map(|i| i.cluster)
+    }
+
+    fn with_moosefs_keys(keys: &str) -> Option<Cluster> {
+        parse("auth: auth-code", &format!("auth: auth-code, {keys}"))
+    }
+
+    fn admits(cluster: &Cluster, service: Service, address: &str) -> bool {
+        is_admitted(cluster, service, address.parse().unwrap())
+    }
+
+    #[test]
+    fn each_port_of_the_master_admits_the_roles_that_use_it() {
+        let cluster = parse_inventory_text("ports.yaml", INVENTORY).unwrap().cluster;
+        for (service, address, expected) in [
+            (Service::Clients, "10.0.0.5", true),
+            (Service::Clients, "10.5.0.2", false),
+            (Service::Clients, "10.5.0.3", true),
+            (Service::Clients, "10.5.0.6", true),
+            (Service::Clients, "10.5.0.7", false),
+            (Service::Chunkservers, "10.1.0.3", true),
+            (Service::Chunkservers, "10.0.0.6", false),
+            (Service::Chunkservers, "10.5.0.3", false),
+            (Service::Metaloggers, "10.0.0.10", true),
+            (Service::Metaloggers, "10.0.0.4", true),
+            (Service::Metaloggers, "10.1.0.5", true),
+            (Service::Metaloggers, "10.0.0.3", false),
+            (Service::Replication, "10.0.0.2", true),
+            (Service::Replication, "10.0.0.3", false),
+            (Service::WebMonitor, "10.0.0.6", false),
+        ] {
+            assert_eq!(admits(&cluster, service, address), expected, "{service:?} {address}");
+        }
+    }
+
+    #[test]
+    fn an_export_to_everybody_opens_only_the_ports_for_clients() {
+        let cluster = parse("10.5.0.3-10.5.0.6", "'*'").unwrap();
+        assert!(admits(&cluster, Service::Clients, "203.0.113.1"));
+        assert!(!admits(&cluster, Service::Metaloggers, "203.0.113.1"));
+    }
+
+    #[test]
+    fn firewall_no_admits_everybody() {
+        let cluster = parse("name: ports", "name: ports\nfirewall: no").unwrap();
+        assert!(admits(&cluster, Service::Metaloggers, "203.0.113.1"));
+    }
+
+    #[test]
+    fn the_inventory_says_who_sees_the_web_monitor() {
+        let named = with_moosefs_keys("cgi_networks: [10.7.0.0/24]").unwrap();
+        assert!(admits(&named, Service::WebMonitor, "10.7.0.9"));
+        assert!(!admits(&named, Service::WebMonitor, "10.7.1.9"));
+
+        let public = with_moosefs_keys("cgi_public: yes").unwrap();
+        assert!(admits(&public, Service::WebMonitor, "10.7.1.9"));
+
+        assert!(with_moosefs_keys("cgi_networks: office").is_none());
+        assert!(with_moosefs_keys("cgi_networks: 10.7.0.9, cgi_public: no").is_none());
+    }
+}

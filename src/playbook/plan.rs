@@ -7,17 +7,17 @@ use std::time::Duration;
 use super::{Playbook, PlaybookStage};
 use crate::error::{Error, Result, quote_if_needed};
 use crate::inventory::layout::storage::FSTAB;
-use crate::inventory::model::{Cluster, Node, NodeRole, Tenant};
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::inventory::ports;
+use crate::plural::format_count;
 use crate::step::config::file::ManagedFile;
+use crate::step::os::port_filter;
 use crate::step::{
     self, ActionCommand, ClusterState, HostAction, RunOptions, StepOutcome, StepRefusal, StepView,
 };
 
 /// The longest time that a site-specific command (`run`) may take.
 const SITE_COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
-/// The name of the stage, and of its step, that creates the tenants' directories through the first
-/// client.
-const TENANTS_STAGE: &str = "tenants";
 
 /// Restricts a plan to some nodes and stages.
 #[derive(Debug, Clone, Default)]
@@ -188,7 +188,7 @@ pub fn build_plan(
     let is_selected = |s: &&PlaybookStage| {
         (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id)
     };
-    let mut stages: Vec<PlaybookStage> =
+    let stages: Vec<PlaybookStage> =
         playbook.stages.iter().filter(is_selected).cloned().collect();
     let in_scope = |n: &&Node| scope.hosts.as_ref().is_none_or(|hosts| hosts.contains(&n.name));
     let plan_hosts = |refused_nodes: &[String]| -> Vec<HostPlan> {
@@ -211,18 +211,19 @@ pub fn build_plan(
         hosts = plan_hosts(&refused_nodes);
     }
 
-    let directories_first =
-        playbook.name != "provision" || may_create_tenant_directories(cluster, state, &hosts);
-    for stage in &mut stages {
-        // Otherwise no client could mount while the first client is switched off.
-        stage.after.retain(|id| id != TENANTS_STAGE || directories_first);
-    }
-
-    let notes = if playbook.name == "provision" {
+    let mut notes = if playbook.name == "provision" {
         step::moosefs::version_limits::version_limit_notes(cluster, state)
     } else {
         Vec::new()
     };
+    let admitting = find_admitting_servers(&playbook.name, cluster, state, scope, &hosts);
+    if !admitting.is_empty() {
+        notes.push(format!(
+            "first, the ports of {} will admit the inventory's new nodes and networks",
+            format_count(admitting.len(), "other server")
+        ));
+    }
+
     let plan = ClusterPlan { playbook: playbook.name.clone(), stages, hosts, notes };
     tracing::debug!(
         target: "plan",
@@ -234,24 +235,36 @@ pub fn build_plan(
     Ok(plan)
 }
 
-/// Returns whether tenant directories have to be created, or may have to be. If the first client
-/// does not respond, directories that are in use are known to exist.
-fn may_create_tenant_directories(
+/// Returns the servers whose ports must admit new nodes or networks before the plan of these `hosts`
+/// runs, because that plan leaves their ports out.
+///
+/// The set is empty unless an observed port filter lacks a source. The masters are always observed,
+/// and their filters list every node and every export.
+pub fn find_admitting_servers(
+    playbook: &str,
     cluster: &Cluster,
     state: &ClusterState,
+    scope: &PlanScope,
     hosts: &[HostPlan],
-) -> bool {
-    let mut steps = hosts.iter().flat_map(|host| &host.stages).flat_map(|stage| &stage.steps);
-    match steps.find(|step| step.name == TENANTS_STAGE) {
-        Some(step) => !matches!(step.outcome, StepOutcome::Unchanged(_)),
-        None => !cluster.tenants.iter().all(|tenant| is_tenant_mounted(state, tenant)),
+) -> BTreeSet<String> {
+    let lacks_source = |node: &Node| {
+        step::facts_of(state, &node.name)
+            .is_some_and(|facts| port_filter::widened_rules(cluster, node, facts).is_some())
+    };
+    let may_connect_newcomer = ["provision", "client-mount"].contains(&playbook)
+        && !scope.skip.iter().any(|stage| stage == ports::STAGE)
+        && hosts.iter().any(|host| host.actions().next().is_some());
+    if !may_connect_newcomer || !cluster.nodes.iter().any(lacks_source) {
+        return BTreeSet::new();
     }
-}
 
-/// Returns whether any client of the tenant has a mount of it that responds.
-fn is_tenant_mounted(state: &ClusterState, tenant: &Tenant) -> bool {
-    let mut clients = tenant.clients.iter().filter_map(|name| step::facts_of(state, name));
-    clients.any(|facts| matches!(facts.moosefs.mount_space.get(&tenant.mount), Some(Some(_))))
+    let is_planned = |node: &Node| {
+        let host = hosts.iter().find(|host| host.node == node.name);
+        host.is_some_and(|host| host.stages.iter().any(|stage| stage.id == ports::STAGE))
+    };
+    let others = cluster.nodes.iter().filter(|node| !is_planned(node));
+    let servers = others.filter(|node| !ports::node_ports(cluster, node).is_empty());
+    servers.map(|node| node.name.clone()).collect()
 }
 
 /// Writes what a step has decided to the debug log.
@@ -385,7 +398,6 @@ fn update_pending_markers(actions: &[HostAction], pending: &mut BTreeSet<String>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::FilesystemSpace;
     use crate::step::testing::StepFixture;
 
     impl StepFixture {
@@ -463,37 +475,6 @@ mod tests {
         assert!(!waits(&world, &["node1", "node2"]), "node1 waits");
         world.state.insert("node1".to_owned(), Err("no route".to_owned()));
         assert!(waits(&world, &["node2"]));
-    }
-
-    /// The first client may be a computer that is switched off at night.
-    #[test]
-    fn clients_wait_for_the_first_client_only_for_tenant_directories() {
-        let mut world = StepFixture::new();
-        let waits = |world: &StepFixture| {
-            let plan = world.plan_playbook("provision", &PlanScope::default());
-            let clients = plan.stages.iter().find(|stage| stage.id == "clients").unwrap();
-            assert!(clients.after.iter().any(|id| id == "serving"));
-            clients.after.iter().any(|id| id == TENANTS_STAGE)
-        };
-        world.state.insert("node6".to_owned(), Err("no route".to_owned()));
-        assert!(!waits(&world), "there are none");
-
-        let clients = vec!["node7".into()];
-        world.cluster.tenants.push(Tenant {
-            name: "a".into(),
-            folder: "/a".into(),
-            mount: "/mnt/a".into(),
-            clients,
-            ..Tenant::default()
-        });
-        assert!(waits(&world), "nobody knows whether its folder is there");
-
-        world
-            .facts_mut("node7")
-            .moosefs
-            .mount_space
-            .insert("/mnt/a".into(), Some(FilesystemSpace::default()));
-        assert!(!waits(&world), "somebody uses it");
     }
 
     /// No master is active before a restore, so a stage that waits for one would fail.

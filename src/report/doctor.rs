@@ -188,6 +188,7 @@ fn port_test_rows(attempts: &[PortProbe]) -> Vec<Vec<TableCell>> {
         };
         let expected = match &a.expected {
             ExpectedPortState::Open | ExpectedPortState::InUse => "open".to_owned(),
+            ExpectedPortState::Filtered => "filtered".to_owned(),
             ExpectedPortState::Closed(why) => format!("closed: {why}"),
             ExpectedPortState::Either(why) => format!("?: {why}"),
         };

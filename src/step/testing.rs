@@ -134,6 +134,25 @@ pub fn unprovisioned_facts(cluster: &Cluster, node: &Node) -> HostFacts {
     facts
 }
 
+/// Records in `facts` that the node has the port filter that `cluster` asks for, if it needs one.
+pub fn load_port_filter(cluster: &Cluster, node: &Node, facts: &mut HostFacts) {
+    use crate::inventory::layout::port_filter::{CONFIG_FILE, UNIT};
+    use crate::step::os::port_filter::{format_config, wanted_rules};
+    let rules = wanted_rules(cluster, node, facts);
+    if rules.is_empty() {
+        return;
+    }
+
+    let meta = FileAttributes { mode: 0o644, owner: "root".into(), group: "root".into() };
+    let content = format_config(cluster, &rules);
+    facts.files.insert(CONFIG_FILE, FileFact::Regular { content, meta });
+
+    let unit = UnitFacts { load: "loaded".into(), enabled: "enabled".into(), ..Default::default() };
+    facts.units.0.insert(UNIT.to_owned(), unit);
+    facts.port_filter.has_policies = true;
+    facts.port_filter.is_loaded = true;
+}
+
 fn disk_device(name: &str, size: u64, mountpoint: &str) -> BlockDevice {
     BlockDevice {
         kname: name.into(),
@@ -227,6 +246,15 @@ impl StepFixture {
     pub fn set_directory(&mut self, node: &str, path: &str, mode: u32) {
         let meta = FileAttributes { mode, owner: "root".into(), group: "root".into() };
         self.facts_mut(node).files.insert(path, FileFact::Directory(meta));
+    }
+
+    /// Gives each server the port filter that the inventory asks for now.
+    pub fn load_port_filters(&mut self) {
+        for node in &self.cluster.nodes {
+            if let Some(Ok(facts)) = self.state.get_mut(&node.name) {
+                load_port_filter(&self.cluster, node, facts);
+            }
+        }
     }
 
     /// Records that `program` runs on `node`, with pid 77.

@@ -1,6 +1,7 @@
 //! What every command that changes hosts needs: connections, the operator lock, prompts and, in the
 //! submodule `journal`, the journal. Start with [`Operation`].
 
+mod admission;
 mod journal;
 
 use std::collections::BTreeSet;
@@ -366,7 +367,17 @@ impl<'a> Operation<'a> {
 
     /// Runs a job, observing and planning again until nothing is left to do or no more progress is
     /// possible. Returns the result of each host.
+    ///
+    /// The servers that the job leaves out first admit the inventory's new nodes and networks.
     pub fn converge(&mut self, job: PlaybookJob) -> Result<HostResults> {
+        let mut results = self.admit_newcomers(&job)?;
+        if run::all_succeeded(&results) {
+            run::merge_results(&mut results, self.converge_alone(job)?);
+        }
+        Ok(results)
+    }
+
+    fn converge_alone(&mut self, job: PlaybookJob) -> Result<HostResults> {
         let outcome =
             converge::converge_cluster(job, &mut self.fleet, &self.interrupt, &|event| {
                 self.monitor.show_event(&event)

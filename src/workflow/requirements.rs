@@ -13,6 +13,7 @@ use super::operation::Operation;
 use super::package_offers::query_package_offers;
 use crate::error::{Error, Result};
 use crate::fact::ha_agent::configured_vip;
+use crate::fact::port_filter::is_blocked;
 use crate::fact::reachability::{
     PortReachability, ReachabilityByTarget, parse_reachability, patient_reachability_probe,
     reachability_probe, reachability_timeout,
@@ -202,8 +203,8 @@ fn check_package_sources(
 }
 
 /// Returns the ports to try before the run and after it. Only connections from or to a node that
-/// gets packages or firewall rules are tried. A DRBD that is up is left alone, because it would
-/// take the attempt for its peer.
+/// gets packages or firewall rules are tried, and those that a port filter has yet to admit. A DRBD
+/// that is up is left alone, because it would take the attempt for its peer.
 fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> [PortsBySource; 2] {
     let nodes_with_work = |step| {
         plan.hosts
@@ -219,7 +220,8 @@ fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> 
     for source in cluster.nodes.iter().filter(|node| facts_of(state, &node.name).is_some()) {
         for (target, port) in requirements::port_destinations(cluster, source) {
             let Some(facts) = facts_of(state, &target.name) else { continue };
-            let is_postponed = opening.contains(&target.name);
+            let is_postponed =
+                opening.contains(&target.name) || is_blocked(facts, port, source.address);
             let is_running_drbd = port == cluster.drbd.port
                 && (is_postponed || facts.drbd.resource(cluster).is_some());
             // A node that this run leaves out may still need its firewall opened.

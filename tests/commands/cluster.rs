@@ -648,6 +648,9 @@ impl FakeClusterState {
             }
             "chunk-commit" => format!("== moosefs-chunkserver\n{}", self.libraries.status_of(node)),
             "commit-latency" => COMMIT_LATENCY_OUTPUT.to_owned(),
+            "ports" if self.files.contains_key(&(node, "/etc/mfs-ports.conf".to_owned())) => {
+                "policies\nloaded\n".to_owned()
+            }
             "identity" => "---\n---\n".to_owned(),
             "journal" if self.newer => JOURNAL.to_owned(),
             "holders" => {
@@ -742,7 +745,11 @@ impl FakeClusterState {
                 } else {
                     ""
                 };
-                format!("== uptime\n5000.0\n== kernel\n{process}== headers\n{header}{answer}")
+                let protected =
+                    if active && !self.is_new { "== protected\n/.snapshots\n" } else { "" };
+                format!(
+                    "== uptime\n5000.0\n== kernel\n{process}{protected}== headers\n{header}{answer}"
+                )
             }
             _ => String::new(),
         };

@@ -50,6 +50,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
         "new-chunks-untold",
         "needs the scripts of the first release; group upgrade-from-4ddd1b8 provisions them",
     ),
+    ("protocol-open", "the inventory must be edited first"),
     ("firewall-closed", "the lab's kernel has no packet filter"),
 ];
 

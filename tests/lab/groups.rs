@@ -8,7 +8,7 @@ use crate::failover::{
 use crate::harness::{KERNEL_ENV_VAR, LabWorld};
 use crate::monitoring::{alerts, degraded_states, doctor, doctor_slow, logs_and_metrics, remedies};
 use crate::operations::{
-    chunk_mounts, chunkservers, cluster_commands, copy_jobs, file_commands, files, grow, instances,
+    access, local_users, chunk_mounts, chunkservers, closed_ports, cluster_commands, copy_jobs, file_commands, files, grow, instances,
     job_commands, reboot, returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
 use crate::platforms::{
@@ -72,6 +72,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ),
     ScenarioGroup::new("config-trial", SMALL, &[config_trial::SCENARIOS]),
     ScenarioGroup::new("inventory-changes", inventory!("changed"), &[inventory_changes::SCENARIOS]),
+    ScenarioGroup::new("closed-ports", SMALL, &[START, closed_ports::SCENARIOS]),
     ScenarioGroup::new("renamed-nodes", SMALL, &[renamed_nodes::SCENARIOS]),
     ScenarioGroup::new("cluster-removal", SMALL, &[cluster_removal::SCENARIOS]).timed(),
     runbook_group(
@@ -304,6 +305,8 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS])
         .in_every_command(),
     ScenarioGroup::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]),
+    ScenarioGroup::new("access", SMALL, &[START, access::SCENARIOS, local_users::SCENARIOS])
+        .in_every_command(),
     ScenarioGroup::new("client-commands", SMALL, &[START, tenants::COMMAND_SCENARIOS])
         .in_every_command(),
     ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS])

@@ -12,6 +12,7 @@ pub mod high_availability;
 pub mod maintenance;
 pub mod moosefs;
 pub mod operations;
+pub mod port_filter;
 pub mod scheduler;
 pub mod system;
 
@@ -35,6 +36,7 @@ pub fn files_of_mfsctl() -> impl Iterator<Item = &'static NodeFile> {
         alerts::DECLARED,
         scheduler::DECLARED,
         maintenance::DECLARED,
+        port_filter::DECLARED,
         operations::DECLARED,
         system::DECLARED,
     ]

@@ -425,6 +425,11 @@ pub trait Transport: Send {
         Ok(vec![self.open_tcp(host, port, timeout)?])
     }
 
+    /// Returns the path on which this machine reaches the node's other ports, if it is known.
+    fn direct_route(&mut self) -> Option<ssh::DirectRoute> {
+        None
+    }
+
     /// Returns whether this transport is unusable because [`Transport::open_tcp`] timed out. The
     /// node itself may be healthy.
     fn needs_reconnect(&self) -> bool {

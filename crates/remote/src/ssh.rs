@@ -6,6 +6,7 @@
 mod auth;
 mod config;
 mod dialog;
+mod direct;
 mod error_code;
 mod jump;
 mod known_hosts;
@@ -36,6 +37,7 @@ use tracing::debug;
 
 use self::auth::LoginError;
 pub use self::config::matches_wildcard;
+pub use self::direct::{DirectAttempt, DirectRoute};
 use self::error_code::{is_disconnected, is_key_exchange_failure, is_timeout, ssh_error_message};
 pub use self::jump::parse_destination;
 use self::link::SshLink;
@@ -590,6 +592,9 @@ impl Connector for SshConnector {
         };
         debug!(target: "ssh", node = settings.node, method, "became root");
         transport.set_root_access(root, &settings.user);
+        if settings.jump.is_none() && settings.proxy_command.is_none() {
+            transport.direct_settings = Some(settings);
+        }
         Ok(Box::new(transport))
     }
 

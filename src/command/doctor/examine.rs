@@ -5,10 +5,13 @@
 //! node is tried only once, and does not delay the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
+use std::thread;
 use std::time::Duration;
 
-use remote::{CommandRequest, Transport};
+use remote::{CommandRequest, Transport, threads};
 
+use super::direct;
 use crate::engine::fleet::Fleet;
 use crate::error::Result;
 use crate::fact::checkup::{self, CheckupFacts};
@@ -17,7 +20,7 @@ use crate::fact::reachability::{self, ReachabilityByTarget};
 use crate::health::Finding;
 use crate::health::doctor::{DoctorContext, InventoryDrift, evaluate_doctor_rules};
 use crate::health::node_view::clock_offset_ms;
-use crate::health::ports::{self, PortProbe};
+use crate::health::ports::{self, PortProbe, outside};
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook;
 use crate::playbook::plan::{self, HostPlan, PlanScope};
@@ -55,16 +58,23 @@ pub fn examine_cluster(
     }
 
     let mut attempts = ports::required_port_probes(cluster, &report);
+    attempts.extend(outside::probes_from_other_nodes(cluster, &report));
     let targets = ports::probe_targets_by_node(&attempts);
     let reachable: BTreeSet<String> =
         report.nodes.iter().filter(|n| n.reachable).map(|n| n.name.clone()).collect();
-    let examinations = fleet.query_hosts(&reachable, |node, transport| {
-        Ok(examine_node(
-            cluster,
-            node,
-            transport,
-            targets.get(&node.name).map_or(&[][..], Vec::as_slice),
-        ))
+    let (examinations, control_attempts) = thread::scope(|scope| {
+        // Both kinds of connection wait for a timeout, so they run side by side.
+        let routes = direct::find_routes(cluster, fleet, &reachable);
+        let (report, attempts) = (&report, &attempts);
+        let from_control_node = threads::spawn_scoped(scope, move || {
+            direct::try_filtered_ports(cluster, report, &routes, attempts)
+        });
+
+        let examinations = fleet.query_hosts(&reachable, |node, transport| {
+            let targets = targets.get(&node.name).map_or(&[][..], Vec::as_slice);
+            Ok(examine_node(cluster, node, transport, targets))
+        });
+        (examinations, from_control_node.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
 
     let layers = ha_agent::query_ha_reports_rechecking_quorum(cluster, fleet);
@@ -83,6 +93,7 @@ pub fn examine_cluster(
     }
 
     ports::record_probe_results(&mut attempts, &reached);
+    attempts.extend(control_attempts);
     let drift = compute_drift(cluster, &state)?;
     let memory_growth =
         report.master_report().and_then(|_| master::query_memory_growth(cluster, fleet));

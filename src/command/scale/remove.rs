@@ -17,6 +17,7 @@ use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
+use crate::fact::port_filter::installed_rules;
 use crate::health::preflight::CheckResult;
 use crate::health::preflight::removal::{self, DrainProgress, RemovalContext};
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -205,6 +206,7 @@ impl<'a> NodeRemoval<'a> {
             && self.is_confirmed_unlisted(snapshot)
             && !self.has_witness_to_remove(&snapshot.state)
             && self.nodes_with_affected_jobs(&snapshot.state).is_empty()
+            && !self.has_port_filter_to_remove(&snapshot.state)
     }
 
     /// Prints the later steps of the removal, and asks for confirmation.
@@ -451,7 +453,24 @@ impl<'a> NodeRemoval<'a> {
         }
 
         self.wait_until_unlisted(operation)?;
-        Ok(self.remove_witness(operation)? && self.remove_jobs(operation)?)
+        Ok(self.remove_witness(operation)?
+            && self.remove_jobs(operation)?
+            && self.remove_port_filter(operation)?)
+    }
+
+    fn has_port_filter_to_remove(&self, state: &ClusterState) -> bool {
+        self.request.disk.is_none()
+            && step::facts_of(state, &self.node.name).and_then(installed_rules).is_some()
+    }
+
+    /// Removes the port filter and the firewall rules of a node on which nothing listens any more.
+    /// Returns `false` if the host has stopped.
+    fn remove_port_filter(&mut self, operation: &mut Operation) -> Result<bool> {
+        let state = operation.observe_hosts(&[self.node.name.clone()].into());
+        if !self.has_port_filter_to_remove(&state) {
+            return Ok(true);
+        }
+        self.apply_stages(operation, &state, &["ports"], DepartureStage::Left)
     }
 
     /// Returns the nodes whose scheduled jobs must change if the whole node is removed: the node
@@ -555,7 +574,7 @@ impl<'a> NodeRemoval<'a> {
             ),
             None => format!(
                 "delete {name} from the inventory, then run `mfsctl provision` to remove its name \
-                 from the other nodes"
+                 from the other nodes, and close their ports to it"
             ),
         };
 

@@ -277,7 +277,12 @@ pub fn render_inventory(
     if let Some(port) = draft.web_monitor.port {
         let _ = writeln!(text, "  cgi_port: {port}");
     }
-    if draft.web_monitor.reach != WebMonitorReach::AllAddresses {
+    if draft.web_monitor.reach == WebMonitorReach::AllAddresses {
+        text.push_str(
+            "  # Without this line, MooseFS's web monitor is reached only through SSH.\n",
+        );
+        text.push_str("  cgi_public: yes\n");
+    } else {
         text.push_str("  # Without this line, MooseFS's web monitor listens on all addresses.\n");
         text.push_str("  cgi_public: no\n");
     }

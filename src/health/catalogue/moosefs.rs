@@ -217,25 +217,30 @@ super::entries! {
         "Remount it from the virtual IP or its name. For a client in the inventory, `mfsctl client \
          mount NODE` does that.";
     PROTOCOL_OPEN: Notice "protocol-open",
-        "the master's ports accept commands, or hand out metadata, without a password",
+        "ports that need no password are open to everybody",
         "Anyone who can reach the client port can read everything, put chunkservers into \
          maintenance, and remove them. MooseFS relies on the network alone for protection. The \
-         metalogger port hands out all metadata, and the web monitor shows paths and clients.",
-        "Allow the client port only inside the cluster's network, and the others only from the \
-         nodes that need them (firewall).";
+         metalogger port hands out all metadata, a chunkserver's port reads and overwrites chunks, \
+         and the web monitor shows paths and clients.",
+        "Remove `firewall: no`, `moosefs.cgi_public: yes` and exports to `*` from the inventory, \
+         then run `mfsctl provision`. Or close the ports in your own firewall.";
     GUI_OPEN: Notice "gui-open", "the web monitor can change the cluster without a password",
         "Anyone who can open the web monitor of MooseFS 4 can change settings.",
-        "Allow its port only inside the cluster's network (firewall).";
+        "Name who may see it in `moosefs.cgi_networks`, or close its port in your own firewall.";
     ROOT_EXPORT_OPEN: Notice "root-export-open",
         "anyone can mount the whole file system without a password",
-        "Any machine that reaches the master can mount all files. This is the default of an \
-         inventory without `exports`.",
-        "Give the `/` export a network or a password in the inventory, then run `mfsctl provision \
-         --only master-config,serving`.";
+        "Any machine that reaches the master can mount all files.",
+        "Give the export a network in the inventory, or remove `network` to admit only the \
+         inventory's machines. Then run `mfsctl provision --accept narrower-exports`.";
     META_EXPORT_OPEN: Notice "meta-export-open",
         "anyone can mount the trash (meta file system) without a password",
         "A meta mount checks no permissions: anyone who can reach the master can read and delete \
          every user's files in the trash.",
-        "Give the `.` export a network and a password in the inventory, then run `mfsctl provision \
-         --only master-config,serving`.";
+        "Give the export a network in the inventory, or remove `network` to admit only the \
+         inventory's machines. Then run `mfsctl provision --accept narrower-exports`.";
+    EXPORT_OPEN: Notice "export-open", "an export admits every address",
+        "The clients' ports are then open to everybody. Without any password, a machine that reaches \
+         them can read and overwrite chunks, and send administrative commands.",
+        "Give the export a network in the inventory, or remove `network` to admit only the \
+         inventory's machines. Then run `mfsctl provision --accept narrower-exports`.";
 }

@@ -50,6 +50,19 @@ super::entries! {
         "`mfsctl provision --limit NODE --only firewall` opens the ports. Where the inventory says \
          `firewall: no`, open them yourself: `mfsctl provision --dry-run --verbose` shows the \
          commands.";
+    PORT_FILTER_OFF: Warning "port-filter-off", "a server's port filter is not in force",
+        "Any machine may be able to download the metadata and overwrite chunks. An IPsec daemon \
+         can delete the filter's policies when it starts or stops.",
+        "`mfsctl provision --only firewall` loads the filter again.";
+    PORT_FILTER_OUTDATED: Warning "port-filter-outdated",
+        "a server's port filter lacks a port, a node or a network of the inventory",
+        "A port that it lacks is open, and the connections of a node or network that it lacks time \
+         out. This happens if the server was unreachable when they were added.",
+        "`mfsctl provision --only firewall` updates the filter.";
+    PORT_EXPOSED: Warning "port-exposed", "a port answers a machine that it should not admit",
+        "MooseFS does not authenticate most of its ports, so that machine can read or change data.",
+        "`mfsctl provision --only firewall` closes the port. If it stays open, look for IPsec \
+         policies (`ip xfrm policy`), and for interfaces with the sysctl `disable_policy`.";
     SELINUX_DENIES: Warning "selinux-denies", "SELinux denied access to a cluster process",
         "keepalived, MooseFS or DRBD may need that access during a failover.",
         "See `ausearch -m avc -ts today` on that node. `restorecon -R` corrects file labels. For \

@@ -8,10 +8,9 @@ use super::super::{CLUSTER, Findings, Severity};
 use super::DoctorContext;
 use crate::fact::checkup::{self, CheckupFacts};
 use crate::inventory::layout::high_availability::{MASTER_DROP_IN, MASTER_UNIT};
-use crate::inventory::model::{Node, NodeRole, VersionLine};
+use crate::inventory::model::{Node, NodeRole};
 use crate::plural::{format_all, format_count};
 use crate::step::facts_of;
-use crate::step::os::firewall::find_exposed_metadata_ports;
 
 /// Checks one node's checkup: world-readable secrets, damaged changelogs, the virtual IP's name
 /// and, on a master, how mfsmaster is started.
@@ -296,55 +295,7 @@ pub fn check_mtu(context: &DoctorContext, findings: &mut Findings) {
 /// MooseFS or because of the inventory's exports.
 pub fn check_unauthenticated_access(context: &DoctorContext, findings: &mut Findings) {
     let cluster = context.cluster;
-    let port = crate::fact::ha_agent::master_client_port(cluster);
-    let expected = "reached from the cluster's network only";
-    let mut message = format!(
-        "port {port} of the master needs no password: anyone who can reach it can read and change \
-         the cluster"
-    );
-    let mut fix = format!(
-        "allow port {port} only from the nodes of the inventory (firewall of both masters)"
-    );
-
-    let mut exposed = Vec::new();
-    for master in cluster.masters() {
-        let ports = facts_of(context.state, &master.name)
-            .map(|facts| find_exposed_metadata_ports(cluster, master, &facts.firewall));
-        exposed.extend(ports.iter().flatten().map(|port| format!("{}:{port}", master.name)));
-    }
-    if !exposed.is_empty() {
-        message += &format!(
-            "; no known firewall rule keeps other machines from reading metadata at {}",
-            exposed.join(", ")
-        );
-        fix += "; for the others, see `mfsctl docs close the metadata ports`";
-    }
-    findings.add_with_fix(&moosefs::PROTOCOL_OPEN, CLUSTER, message, expected, fix);
-
-    if cluster.moosefs.version == VersionLine::V4 && cluster.moosefs.cgi_public {
-        let port = cluster.moosefs.cgi_port;
-        let message =
-            format!("the web monitor on port {port} can change the cluster without a password");
-        findings.add_with_fix(
-            &moosefs::GUI_OPEN,
-            CLUSTER,
-            message,
-            expected,
-            format!("allow port {port} only from trusted addresses"),
-        );
-    }
-
-    let is_open_to_all = |path: &str| {
-        cluster.exports.iter().any(|e| e.path == path && e.network == "*" && e.password.is_none())
-    };
-    if is_open_to_all("/") {
-        let message = "the file system (export `/`) is open to everybody without a password";
-        findings.add(&moosefs::ROOT_EXPORT_OPEN, CLUSTER, message, "a network, or a password");
-    }
-    if is_open_to_all(".") {
-        let message = "the trash (export `.`) is open to everybody without a password";
-        findings.add(&moosefs::META_EXPORT_OPEN, CLUSTER, message, "a network, and a password");
-    }
+    super::security::check_unfiltered_ports(context, findings);
 }
 
 /// Reports the nodes that `mfsctl provision` would change or refuse.

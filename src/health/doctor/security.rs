@@ -1,13 +1,15 @@
-//! Health rules for the security mechanisms of a node that can block the cluster: its firewall and
-//! SELinux. The entry point is [`check_firewall_and_selinux`].
+//! Health rules for the security mechanisms of a node, and what they leave open: its firewall and
+//! SELinux. The entry points are [`check_firewall_and_selinux`] and [`check_unfiltered_ports`].
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use super::super::Findings;
-use super::super::catalogue::node as node_findings;
+use super::super::catalogue::{moosefs, node as node_findings};
+use super::super::{CLUSTER, Findings};
 use super::DoctorContext;
 use crate::fact::checkup::CheckupFacts;
-use crate::inventory::model::{Node, NodeRole};
+use crate::inventory::model::{Node, NodeRole, VersionLine};
+use crate::inventory::ports::{NodePort, Service, node_ports};
 use crate::step::facts_of;
 use crate::step::os::firewall;
 
@@ -28,7 +30,7 @@ pub fn check_firewall_and_selinux(
     }
 
     let Some(facts) = facts_of(context.state, &node.name) else { return };
-    match firewall::find_closed_openings(context.cluster, node, &facts.firewall) {
+    match firewall::find_closed_openings(context.cluster, node, facts) {
         // For a firewall that mfsctl does not understand, only search the rules for VRRP and the
         // peer.
         None if node.has_role(NodeRole::Master) => {
@@ -57,6 +59,47 @@ pub fn check_firewall_and_selinux(
                 fix,
             );
         }
+    }
+}
+
+/// Reports the ports without a password that neither the inventory's port filter nor a known
+/// firewall rule closes to other machines.
+pub fn check_unfiltered_ports(context: &DoctorContext, findings: &mut Findings) {
+    let cluster = context.cluster;
+    let needs_no_password = |port: &NodePort| {
+        use Service::{Chunks, Clients, Metaloggers, WebMonitor};
+        matches!(port.service, Clients | Metaloggers | Chunks)
+            || (port.service == WebMonitor && cluster.moosefs.cgi_public)
+    };
+
+    let mut exposed = BTreeMap::new();
+    for node in &cluster.nodes {
+        let Some(facts) = facts_of(context.state, &node.name) else { continue };
+        let is_exposed = |port: &NodePort| {
+            !port.is_filtered(cluster) && !firewall::is_closed_to_others(cluster, node, facts, port)
+        };
+        for port in node_ports(cluster, node).into_iter().filter(needs_no_password) {
+            if is_exposed(&port) {
+                exposed.insert(port.number, port.service);
+            }
+        }
+    }
+
+    let expected = "reached only by the machines that need them";
+    if !exposed.is_empty() {
+        let ports = exposed.iter().map(|(port, service)| format!("{port} ({})", service.label()));
+        let message = format!(
+            "nothing that mfsctl knows keeps other machines from using {}",
+            Vec::from_iter(ports).join(", ")
+        );
+        findings.add(&moosefs::PROTOCOL_OPEN, CLUSTER, message, expected);
+    }
+
+    let port = cluster.moosefs.cgi_port;
+    if cluster.moosefs.version == VersionLine::V4 && exposed.contains_key(&port) {
+        let message =
+            format!("the web monitor on port {port} can change the cluster without a password");
+        findings.add(&moosefs::GUI_OPEN, CLUSTER, message, expected);
     }
 }
 

@@ -19,18 +19,18 @@ pub struct MooseFsConfig {
     pub version: VersionLine,
     pub auth: Secret,
     /// Whether the masters admit only chunkservers that have `auth`.
-    #[serde(skip_serializing_if = "Clone::clone")]
     pub require_auth: bool,
     pub master: DaemonSettings,
     pub data_dir: String,
     pub cgi_port: u16,
     /// Whether the web monitor listens on all addresses, and not only on the loopback address.
-    #[serde(skip_serializing_if = "Clone::clone")]
     pub cgi_public: bool,
     /// The networks that may see the web monitor without SSH.
     pub cgi_networks: Vec<String>,
     /// Whether the port filter leaves the web monitor alone, as an explicit `cgi_public: yes` asks.
     pub cgi_unfiltered: bool,
+    /// The names of settings that are written although mfsctl does not know them.
+    pub extra_keys: Vec<String>,
 }
 
 impl MooseFsConfig {
@@ -46,8 +46,6 @@ pub struct RawMooseFsConfig {
     pub values: MooseFsConfig,
     pub master: LocatedSettings,
     pub cgi_port_at: SourcePosition,
-    /// The names of settings that are written although mfsctl does not know them.
-    pub extra_keys: Vec<String>,
 }
 
 /// Returns the settings without their positions.
@@ -119,11 +117,11 @@ impl RawMooseFsConfig {
             cgi_public: cgi_public.unwrap_or(true),
             cgi_unfiltered: cgi_public == Some(true) && cgi_networks.is_empty(),
             cgi_networks,
+            extra_keys: extra_keys.into_iter().flatten().map(|key| key.value).collect(),
         });
 
         let cgi_port_at = f.position_of("cgi_port");
-        let extra_keys = extra_keys.into_iter().flatten().map(|key| key.value).collect();
-        let section = values.map(|values| Self { values, master, cgi_port_at, extra_keys });
+        let section = values.map(|values| Self { values, master, cgi_port_at });
         (section, metalogger, chunkserver)
     }
 }

@@ -59,11 +59,6 @@ pub const STEPS: &[StepDefinition] = &[
         plan: shared_config::plan_remove_host_names,
     },
     StepDefinition {
-        name: "removal-firewall",
-        description: "The firewall has no rules for the cluster",
-        plan: |v| shared_config::plan_remove_firewall_rules(v).into(),
-    },
-    StepDefinition {
         name: "removal-files",
         description: "No configuration, script, unit, repository or state file of mfsctl",
         plan: files::plan_remove_files,
@@ -170,6 +165,8 @@ fn units_in_use<'a>(view: &StepView, units: &'a [String]) -> Vec<&'a str> {
 fn plan_stop_units(view: &StepView) -> StepOutcome {
     let mut all = layout::managed_units(view.cluster, view.node);
     all.retain(|unit| !(view.options.keeps_moosefs && unit.starts_with("moosefs-")));
+    // The port filter stays as long as any daemon does, and has a step of its own.
+    all.retain(|unit| unit != layout::port_filter::UNIT);
 
     let mut to_stop = units_in_use(view, &all);
     // DRBD may also serve other resources, so `removal-replication` handles its units.

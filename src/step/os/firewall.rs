@@ -1,11 +1,9 @@
 //! Opens the ports that a node's roles need in the firewall that is active there, both now and
-//! after a reboot. The entry points are [`required_openings`] and the step in [`STEPS`].
+//! after a reboot. The entry points are [`find_closed_openings`] and the steps in [`STEPS`].
 //!
-//! Ports that clients and chunkservers use are opened to everybody, because not all clients are in
-//! the inventory. Traffic internal to the cluster (replication, VRRP, votes, and the metaloggers'
-//! port, which requires no password) is allowed only from the nodes that need it. If the
-//! administrator's own rules already admit all other nodes, nothing is opened to further hosts,
-//! because the master's port requires no password either.
+//! Each port is opened to the sources that the [port filter](super::port_filter) admits, unless the
+//! administrator's own rules admit them already. mfsctl withdraws its rules for sources that no
+//! longer need a port.
 
 mod firewalld;
 mod matching;
@@ -18,26 +16,35 @@ use std::net::Ipv4Addr;
 
 use remote::shell;
 
-pub(in crate::step) use self::firewalld::{
-    firewalld_actions, lines_of_zone, openings_by_zone, zone_has_mfsctl_rule,
-};
-use self::firewalld::{firewalld_opening_actions, is_open_in_zone};
-use self::matching::{missing_openings, other_node_addresses};
-pub(in crate::step) use self::nftables::NFTABLES_BLOCK;
-use self::nftables::{is_open_in_nft_chain, nftables_opening_actions};
-pub use self::opening::{FirewallOpening, format_openings, required_openings};
-use self::ufw::{format_ufw_rule, is_open_in_ufw};
-pub(in crate::step) use self::ufw::{ufw_delete_action, ufw_has_mfsctl_rule};
+use self::matching::RuleChanges;
+use self::opening::FirewallNeeds;
+pub use self::opening::{FirewallOpening, format_openings};
+use crate::fact::HostFacts;
 use crate::fact::firewall::{FirewallBackend, FirewallFacts};
-use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
 use crate::inventory::model::{Cluster, Node};
+use crate::inventory::ports::NodePort;
+use crate::step::config::managed_block;
+use crate::step::moosefs::departure::{self, NODE_REMOVED_REASON};
 use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-pub const STEPS: &[StepDefinition] = &[StepDefinition {
-    name: "firewall",
-    description: "The ports of the node's roles are open in its firewall",
-    plan: plan_firewall,
-}];
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition {
+        name: "firewall",
+        description: "The node's firewall opens its ports to those who need them",
+        plan: |view| plan_firewall(view, true),
+    },
+    StepDefinition {
+        name: "firewall-admit",
+        description: "The node's firewall admits who needs its ports, and loses no rule",
+        plan: |view| plan_firewall(view, false),
+    },
+    StepDefinition {
+        name: "removal-firewall",
+        description: "The firewall has no rules for the cluster",
+        plan: |view| plan_removal(view).into(),
+    },
+];
 
 /// Returns the name of the node's firewall, for messages, and the required openings that its
 /// running rules do not allow. Returns `None` if no firewall is active or the node uses plain
@@ -45,120 +52,89 @@ pub const STEPS: &[StepDefinition] = &[StepDefinition {
 pub fn find_closed_openings(
     cluster: &Cluster,
     node: &Node,
-    firewall_facts: &FirewallFacts,
+    facts: &HostFacts,
 ) -> Option<(String, Vec<FirewallOpening>)> {
-    find_closed_among(cluster, node, firewall_facts, required_openings(cluster, node))
+    find_closed(&FirewallNeeds::new(cluster, node, facts), &facts.firewall)
 }
 
-/// Returns the ports of a master that hand out metadata without a password, and that are not known
-/// to be closed to all machines that do not need them.
-pub fn find_exposed_metadata_ports(
-    cluster: &Cluster,
-    master: &Node,
-    firewall_facts: &FirewallFacts,
-) -> Vec<u16> {
-    // This address is reserved for documentation, so only a rule for everybody admits it.
-    const STRANGER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
-    let required = required_openings(cluster, master);
-    let others = cluster
-        .nodes
-        .iter()
-        .filter(|node| node.name != master.name)
-        .map(|node| node.address)
-        .chain([STRANGER]);
-
-    let is_exposed = |port: &u16| {
-        let openings = others
-            .clone()
-            .map(|address| FirewallOpening { port: Some(*port), source: Some(address) });
-        let unneeded: Vec<_> = openings.filter(|opening| !required.contains(opening)).collect();
-        find_closed_among(cluster, master, firewall_facts, unneeded.clone())
-            .is_none_or(|(_, closed)| closed.len() < unneeded.len())
-    };
-    let web_monitor = cluster.moosefs.cgi_public.then_some(cluster.moosefs.cgi_port);
-    [moosefs_layout::port_for_metaloggers(cluster)]
-        .into_iter()
-        .chain(web_monitor)
-        .filter(is_exposed)
-        .collect()
-}
-
-/// Works like [`find_closed_openings`] for any openings.
-fn find_closed_among(
+/// Returns those of the `openings` that the node's firewall is known to block.
+pub fn find_closed_among(
     cluster: &Cluster,
     node: &Node,
-    firewall_facts: &FirewallFacts,
-    required: Vec<FirewallOpening>,
+    facts: &HostFacts,
+    openings: Vec<FirewallOpening>,
+) -> Vec<FirewallOpening> {
+    let needs = FirewallNeeds { required: openings, ..FirewallNeeds::new(cluster, node, facts) };
+    find_closed(&needs, &facts.firewall).map(|(_, closed)| closed).unwrap_or_default()
+}
+
+/// Returns whether the node's firewall is known to close `port` to all machines that do not need it.
+pub fn is_closed_to_others(
+    cluster: &Cluster,
+    node: &Node,
+    facts: &HostFacts,
+    port: &NodePort,
+) -> bool {
+    // This address is reserved for documentation, so only a rule for everybody admits it.
+    const STRANGER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+    let nodes = cluster.nodes.iter().filter(|other| other.name != node.name);
+    let unneeded = nodes.map(|other| other.address).filter(|address| !port.admits(*address));
+
+    let opening = |address: Ipv4Addr| FirewallOpening::tcp(port.number, address.into());
+    let openings: Vec<FirewallOpening> = unneeded.chain([STRANGER]).map(opening).collect();
+    openings.len() == find_closed_among(cluster, node, facts, openings.clone()).len()
+}
+
+fn find_closed(
+    needs: &FirewallNeeds,
+    facts: &FirewallFacts,
 ) -> Option<(String, Vec<FirewallOpening>)> {
-    let other_nodes = other_node_addresses(cluster, node);
-    Some(match &firewall_facts.backend {
+    let missing = |rules: Vec<_>| RuleChanges::new(needs, &needs.required, &rules, false).missing;
+    Some(match &facts.backend {
         FirewallBackend::Inactive | FirewallBackend::Iptables => return None,
         FirewallBackend::Firewalld(interface_zone) => {
-            let zones = openings_by_zone(cluster, firewall_facts, interface_zone, &required);
-            let used: Vec<&str> = zones
-                .iter()
-                .filter(|(_, openings)| !openings.is_empty())
-                .map(|(zone, _)| *zone)
-                .collect();
+            let zones = firewalld::compare_zones(needs, facts, interface_zone, false);
+            let used = Vec::from_iter(zones.iter().filter(|z| z.is_used).map(|z| z.zone));
             let firewall_name = match used[..] {
                 [] => format!("firewalld's zone {interface_zone}"),
                 [zone] => format!("firewalld's zone {zone}"),
                 _ => format!("firewalld's zones {}", used.join(" and ")),
             };
-            let closed: BTreeSet<FirewallOpening> = zones
-                .iter()
-                .flat_map(|(zone, zone_openings)| {
-                    missing_openings(
-                        &other_nodes,
-                        lines_of_zone(&firewall_facts.runtime_rules, zone),
-                        zone_openings,
-                        is_open_in_zone,
-                    )
-                })
-                .collect();
+
+            let closed = BTreeSet::from_iter(zones.into_iter().flat_map(|z| z.runtime.missing));
             (firewall_name, closed.into_iter().collect())
         }
-        FirewallBackend::Ufw => (
-            "ufw".to_owned(),
-            missing_openings(
-                &other_nodes,
-                &firewall_facts.runtime_rules,
-                &required,
-                is_open_in_ufw,
-            ),
-        ),
-        FirewallBackend::Nftables(chain) => (
-            format!("nftables' {chain}"),
-            missing_openings(
-                &other_nodes,
-                &firewall_facts.runtime_rules,
-                &required,
-                is_open_in_nft_chain,
-            ),
-        ),
+        FirewallBackend::Ufw => {
+            ("ufw".to_owned(), missing(ufw::parse_ufw_rules(needs, &facts.runtime_rules)))
+        }
+        FirewallBackend::Nftables(chain) => {
+            (format!("nftables' {chain}"), missing(nftables::parse_nft_rules(&facts.runtime_rules)))
+        }
     })
 }
 
-/// Plans the step `firewall`, which opens the ports of the node's roles. With `firewall: no` in the
-/// inventory it changes nothing and only reports the commands that would open them.
-fn plan_firewall(view: &StepView) -> StepOutcome {
-    let required = required_openings(view.cluster, view.node);
-    let firewall_facts = &view.facts.firewall;
-    let Some((firewall_name, closed)) =
-        find_closed_openings(view.cluster, view.node, firewall_facts)
-    else {
-        return StepOutcome::Unchanged(match firewall_facts.backend {
+/// Plans the step `firewall`, or `firewall-admit` unless it `withdraws` outdated rules. With
+/// `firewall: no` in the inventory it changes nothing and only reports the commands that would open
+/// the ports.
+///
+/// The step `firewall` must precede `port-filter`, which replaces the record of what was opened.
+fn plan_firewall(view: &StepView, withdraws: bool) -> StepOutcome {
+    if departure::stays_removed(view) {
+        return StepOutcome::Unchanged(NODE_REMOVED_REASON.to_owned());
+    }
+
+    let needs = FirewallNeeds::new(view.cluster, view.node, view.facts);
+    let required = format_openings(&needs.required);
+    let Some((firewall_name, _)) = find_closed(&needs, &view.facts.firewall) else {
+        return StepOutcome::Unchanged(match view.facts.firewall.backend {
             FirewallBackend::Iptables => {
-                format!(
-                    "mfsctl does not change plain iptables rules; they must allow {}",
-                    format_openings(&required)
-                )
+                format!("mfsctl does not change plain iptables rules; they must allow {required}")
             }
             _ => "found no firewall that drops packets by default".to_owned(),
         });
     };
 
-    match opening_actions(view, &required, &firewall_name, &closed) {
+    match change_actions(view, &needs, withdraws && view.cluster.firewall) {
         Err(refusal) => StepOutcome::Refused(refusal),
         Ok(actions) if !view.cluster.firewall && !actions.is_empty() => {
             StepOutcome::Unchanged(format!(
@@ -167,11 +143,37 @@ fn plan_firewall(view: &StepView) -> StepOutcome {
                 format_commands(&actions)
             ))
         }
-        Ok(actions) => StepOutcome::from_actions(
-            actions,
-            format!("{firewall_name} allows {}", format_openings(&required)),
-        ),
+        Ok(actions) => {
+            StepOutcome::from_actions(actions, format!("{firewall_name} allows {required}"))
+        }
     }
+}
+
+/// Plans `removal-firewall`: deletes the rules that mfsctl has added.
+fn plan_removal(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    if !view.cluster.firewall {
+        let reason = "with `firewall: no` mfsctl did not open anything";
+        return Ok(StepOutcome::Unchanged(reason.to_owned()));
+    }
+
+    let mut needs = FirewallNeeds::new(view.cluster, view.node, view.facts);
+    needs.previous.append(&mut needs.required);
+    let mut actions = match &view.facts.firewall.backend {
+        FirewallBackend::Nftables(chain) => {
+            let rules = nftables::parse_nft_rules(&view.facts.firewall.runtime_rules);
+            let own = RuleChanges::new(&needs, &[], &rules, true).outdated;
+            Vec::from_iter(nftables::nftables_deletion(chain, &own))
+        }
+        _ => change_actions(view, &needs, true)?,
+    };
+
+    // The file keeps its rules while nftables is not active.
+    for path in [NFTABLES_CONF_EL, NFTABLES_CONF] {
+        let Some(text) = view.facts.files.content(path) else { continue };
+        let edited = managed_block::replace_block(path, text, nftables::NFTABLES_BLOCK, &[])?;
+        actions.extend(managed_block::ensure_edited_file(view, path, text, edited, None)?);
+    }
+    Ok(StepOutcome::from_actions(actions, "no firewall has mfsctl rules"))
 }
 
 /// Formats actions as shell commands that the operator can run by hand.
@@ -195,32 +197,27 @@ fn format_here_string(stdin: &[u8]) -> String {
     }
 }
 
-/// Returns the actions that add the missing openings to firewalld, ufw or nftables, in the running
-/// rules and in the permanent configuration. `closed` holds those of `required` that the running
-/// rules block.
-fn opening_actions(
+/// Returns the actions that make the running rules and the permanent configuration of firewalld,
+/// ufw or nftables meet `needs`.
+fn change_actions(
     view: &StepView,
-    required: &[FirewallOpening],
-    firewall_name: &str,
-    closed: &[FirewallOpening],
+    needs: &FirewallNeeds,
+    withdraws: bool,
 ) -> Result<Vec<HostAction>, StepRefusal> {
-    let firewall_facts = &view.facts.firewall;
-    Ok(match &firewall_facts.backend {
+    let facts = &view.facts.firewall;
+    let compare = |rules: Vec<_>| RuleChanges::new(needs, &needs.required, &rules, withdraws);
+    Ok(match &facts.backend {
         FirewallBackend::Inactive | FirewallBackend::Iptables => Vec::new(),
         FirewallBackend::Firewalld(interface_zone) => {
-            firewalld_opening_actions(view, interface_zone, required)
+            let zones = firewalld::compare_zones(needs, facts, interface_zone, withdraws);
+            zones.iter().flat_map(firewalld::zone_actions).collect()
         }
-        FirewallBackend::Ufw => closed
-            .iter()
-            .map(|o| {
-                HostAction::run(
-                    format!("open in ufw: {o}"),
-                    format!("ufw {}", format_ufw_rule(o)).split(' '),
-                )
-            })
-            .collect(),
+        FirewallBackend::Ufw => {
+            ufw::ufw_actions(&compare(ufw::parse_ufw_rules(needs, &facts.runtime_rules)))
+        }
         FirewallBackend::Nftables(chain) => {
-            nftables_opening_actions(view, chain, required, firewall_name, closed)?
+            let changes = compare(nftables::parse_nft_rules(&facts.runtime_rules));
+            nftables::nftables_actions(view, chain, &changes)?
         }
     })
 }
@@ -230,9 +227,11 @@ mod tests {
     //! Tests the planning of the `firewall` step for firewalld, ufw and nftables.
 
     use super::*;
-    use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
     use crate::inventory::model::NodeRole;
-    use crate::step::testing::{StepFixture, action_argv, planned_actions, render_outcome};
+    use crate::inventory::ports::{Service, node_ports};
+    use crate::step::testing::{
+        StepFixture, action_argv, action_titles, planned_actions, render_outcome,
+    };
 
     /// Returns a cluster without witnesses whose node3 has nothing open in the nftables chain
     /// `chain`.
@@ -253,50 +252,87 @@ mod tests {
         head.into_iter().chain(rest).chain(rules.iter().map(|r| format!("\t{r}"))).collect()
     }
 
+    fn plan_exact(view: &StepView) -> StepOutcome {
+        plan_firewall(view, true)
+    }
+
+    fn openings_of(world: &StepFixture, node: &str) -> String {
+        let view = world.view(node);
+        format_openings(&FirewallNeeds::new(view.cluster, view.node, view.facts).required)
+    }
+
+    fn commands(outcome: &StepOutcome) -> Vec<String> {
+        planned_actions(outcome).iter().map(|action| action_argv(action).join(" ")).collect()
+    }
+
+    fn ufw_status(lines: &[&str]) -> FirewallFacts {
+        FirewallFacts {
+            backend: FirewallBackend::Ufw,
+            runtime_rules: lines.iter().map(|line| (*line).to_owned()).collect(),
+            permanent_rules: Vec::new(),
+        }
+    }
+
+    fn firewalld(lines: Vec<String>) -> FirewallFacts {
+        FirewallFacts {
+            backend: FirewallBackend::Firewalld("public".into()),
+            runtime_rules: lines.clone(),
+            permanent_rules: lines,
+        }
+    }
+
+    /// Returns a cluster whose node3 has only its chunkserver's port, and this firewall.
+    fn chunkserver_with(firewall: FirewallFacts) -> StepFixture {
+        let mut world = StepFixture::without_jobs();
+        world.cluster.ha.witnesses.clear();
+        world.facts_mut("node3").firewall = firewall;
+        world
+    }
+
+    fn set_exports(world: &mut StepFixture, networks: &[&str]) {
+        let export = world.cluster.exports[0].clone();
+        let with_network = |network: &&str| {
+            let mut export = export.clone();
+            export.network = (*network).to_owned();
+            export
+        };
+        world.cluster.exports = networks.iter().map(with_network).collect();
+    }
+
     #[test]
     fn a_backup_node_admits_the_masters_to_its_job_results() {
-        let cluster = StepFixture::new().cluster;
-
-        let openings =
-            format_openings(&required_openings(&cluster, cluster.node("node3").unwrap()));
-        assert!(openings.ends_with("9480/tcp from 172.16.0.41, 9480/tcp from 172.16.0.42"));
+        let openings = openings_of(&StepFixture::new(), "node3");
+        assert!(openings.contains("9480/tcp from 172.16.0.41, 9480/tcp from 172.16.0.42"));
     }
 
     #[test]
     fn each_role_gets_its_openings() {
         let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses = vec!["node4".into()];
-        let openings_of = |node: &str| {
-            format_openings(&required_openings(&world.cluster, world.cluster.node(node).unwrap()))
-        };
-        assert_eq!(
-            openings_of("node1"),
-            "vrrp from 172.16.0.42, 7788/tcp from 172.16.0.42, 7799/tcp from 172.16.0.42, 9419/tcp \
-             from 172.16.0.42, 9420/tcp, 9421/tcp, 9425/tcp from 172.16.0.42"
-        );
-        assert_eq!(openings_of("node3"), "9422/tcp");
+        world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
 
-        let port = world.cluster.ha.witness_port;
-        assert!(
-            openings_of("node4").contains(&format!("{port}/tcp from 172.16.0.41"))
-                && openings_of("node4").contains("9422/tcp")
+        assert_eq!(
+            openings_of(&world, "node1"),
+            "vrrp from 172.16.0.42, 7788/tcp from 172.16.0.42, 7799/tcp from 172.16.0.42, 9419/tcp \
+             from 172.16.0.42, 9420/tcp from 172.16.0.43, 9420/tcp from 172.16.0.44/31, 9421/tcp \
+             from 172.16.0.0/24, 9425/tcp from 172.16.0.42"
         );
-        assert_eq!(openings_of("node6"), "nothing, because nothing is needed");
+        assert_eq!(openings_of(&world, "node3"), "9422/tcp from 172.16.0.0/24");
+        assert!(openings_of(&world, "node4").starts_with("7799/tcp from 172.16.0.41, "));
+        assert_eq!(openings_of(&world, "node6"), "nothing, because nothing is needed");
     }
 
     #[test]
     fn the_witness_port_is_open_between_the_masters_without_witnesses() {
         let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses.clear();
-
-        let openings = required_openings(&world.cluster, world.cluster.node("node1").unwrap());
-        assert!(format_openings(&openings).contains("7799/tcp from 172.16.0.42"));
+        assert!(openings_of(&world, "node1").contains("7799/tcp from 172.16.0.42"));
     }
 
     #[test]
     fn without_a_firewall_nothing_is_done() {
         assert!(
-            matches!(StepFixture::new().plan("node1", plan_firewall), StepOutcome::Unchanged(reason)
+            matches!(StepFixture::new().plan("node1", plan_exact), StepOutcome::Unchanged(reason)
                 if reason == "found no firewall that drops packets by default")
         );
     }
@@ -304,186 +340,155 @@ mod tests {
     #[test]
     fn firewalld_gets_runtime_and_permanent_rules_once() {
         let mut world = StepFixture::without_jobs();
-        world.facts_mut("node1").firewall = FirewallFacts {
-            backend: FirewallBackend::Firewalld("public".into()),
-            runtime_rules: zone_listing("", &[]),
-            permanent_rules: zone_listing("", &[]),
-        };
+        world.facts_mut("node1").firewall = firewalld(zone_listing("", &[]));
 
-        let outcome = world.plan("node1", plan_firewall);
+        let outcome = world.plan("node1", plan_exact);
         let argv: Vec<&[String]> = planned_actions(&outcome).iter().map(action_argv).collect();
-        assert_eq!(
-            argv[0][..],
-            ["firewall-cmd", "--zone=public", "--add-port=9420/tcp", "--add-port=9421/tcp"]
-        );
-        assert_eq!(
-            argv[2][..4],
-            ["firewall-cmd", "--permanent", "--zone=public", "--add-port=9420/tcp"]
-        );
+        assert_eq!(argv[0][..2], ["firewall-cmd", "--zone=public"]);
+        assert_eq!(argv[1][..3], ["firewall-cmd", "--permanent", "--zone=public"]);
 
-        let rules: Vec<String> = argv[1]
-            .iter()
-            .filter_map(|w| w.strip_prefix("--add-rich-rule="))
-            .map(str::to_owned)
-            .collect();
-        assert_eq!(rules.len(), 5);
+        let rules: Vec<String> =
+            argv[0][2..].iter().map(|word| word.replace("--add-rich-rule=", "")).collect();
+        assert_eq!(rules.len(), 8);
         assert!(rules.contains(&r#"rule family="ipv4" source address="172.16.0.42" port port="7788" protocol="tcp" accept"#.to_owned()));
 
-        let after = zone_listing("9000-9420/tcp 9421/tcp", &rules);
+        let after = zone_listing("", &rules);
         world.facts_mut("node1").firewall.runtime_rules.clone_from(&after);
         assert_eq!(
-            planned_actions(&world.plan("node1", plan_firewall)).len(),
-            2,
+            planned_actions(&world.plan("node1", plan_exact)).len(),
+            1,
             "what is not kept is missing after the next boot"
         );
 
         world.facts_mut("node1").firewall.permanent_rules = after;
-        assert!(matches!(world.plan("node1", plan_firewall), StepOutcome::Unchanged(_)));
+        assert!(matches!(world.plan("node1", plan_exact), StepOutcome::Unchanged(_)));
     }
 
     #[test]
-    fn port_range_merged_by_firewalld_is_recognised_as_mfsctls() {
-        let ours = [9420, 9421].map(|port| FirewallOpening { port: Some(port), source: None });
-        let count_recognised = |ports: &str| {
-            ours.iter()
-                .filter(|opening| zone_has_mfsctl_rule(&zone_listing(ports, &[]), opening, &ours))
-                .count()
+    fn a_port_range_in_firewalld_is_withdrawn_only_if_all_of_it_is_mfsctls() {
+        let closes = |ports: &str| {
+            let mut world = StepFixture::without_jobs();
+            world.facts_mut("node1").firewall = firewalld(zone_listing(ports, &[]));
+            let calls = commands(&world.plan("node1", plan_exact));
+            calls.last().unwrap().matches("--remove-port=").count()
         };
-        assert_eq!(
-            [
-                count_recognised("9420-9421/tcp"),
-                count_recognised("22/tcp 9421/tcp"),
-                count_recognised("9420-9422/tcp"),
-                count_recognised("")
-            ],
-            [2, 1, 0, 0]
-        );
+
+        assert_eq!(closes("9420-9421/tcp"), 2);
+        assert_eq!(closes("22/tcp 9421/tcp"), 1);
+        assert_eq!(closes("9420-9422/tcp"), 0);
     }
 
     #[test]
     fn zone_that_accepts_everything_is_unchanged() {
+        let all = vec!["public (active)".to_owned(), "  target: ACCEPT".to_owned()];
         let mut world = StepFixture::without_jobs();
-        let all = vec!["trusted (active)".to_owned(), "  target: ACCEPT".to_owned()];
-        world.facts_mut("node1").firewall = FirewallFacts {
-            backend: FirewallBackend::Firewalld("trusted".into()),
-            runtime_rules: all.clone(),
-            permanent_rules: all,
-        };
-        assert!(matches!(world.plan("node1", plan_firewall), StepOutcome::Unchanged(_)));
+        world.facts_mut("node1").firewall = firewalld(all);
+        assert!(matches!(world.plan("node1", plan_exact), StepOutcome::Unchanged(_)));
     }
 
     #[test]
     fn source_zone_takes_precedence_over_interface_zone() {
-        let mut world = StepFixture::without_jobs();
-        world.cluster.ha.witnesses.clear();
-        let open = |world: &mut StepFixture, internal: &str, public: &str| {
-            let text = format!(
-                "block\n  target: %%REJECT%%\n  sources: \n\n\
-                 internal (active)\n  target: default\n  sources: ipset:nodes\n  sources: \
-                 172.16.0.0/24 \n  ports: {internal}\n\n\
-                 public (active)\n  target: default\n  interfaces: vec0\n  sources: \n  ports: \
-                 {public}\n"
-            );
-            let now: Vec<String> = text.lines().map(str::to_owned).collect();
-            world.facts_mut("node3").firewall = FirewallFacts {
-                backend: FirewallBackend::Firewalld("public".into()),
-                permanent_rules: now.clone(),
-                runtime_rules: now,
-            };
-
-            let node = world.cluster.node("node3").unwrap();
-            let (keeper, closed) = find_closed_openings(
-                &world.cluster,
-                node,
-                &world.state["node3"].as_ref().unwrap().firewall,
-            )
-            .unwrap();
-            (keeper, format_openings(&closed), render_outcome(&world.plan("node3", plan_firewall)))
+        let zones = "block\n  target: %%REJECT%%\n  sources: \n\n\
+                     internal (active)\n  target: default\n  sources: ipset:nodes\n  sources: \
+                     172.16.0.0/24 \n  ports: \n\n\
+                     public (active)\n  target: default\n  interfaces: vec0\n  sources: \n  ports: \n";
+        let mut world = chunkserver_with(firewalld(zones.lines().map(str::to_owned).collect()));
+        let opened = |world: &StepFixture| {
+            let outcome = world.plan("node3", plan_exact);
+            let titles = action_titles(&outcome);
+            titles
+                .iter()
+                .filter_map(|title| title.strip_prefix("open in firewalld's "))
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
         };
+        assert_eq!(opened(&world), ["zone internal: 9422/tcp from 172.16.0.0/24"]);
 
-        let (keeper, closed, shown) = open(&mut world, "", "9422/tcp");
-        assert_eq!((keeper.as_str(), closed.as_str()), ("firewalld's zone internal", "9422/tcp"));
-        assert!(
-            shown.contains("firewall-cmd --permanent --zone=internal --add-port=9422/tcp")
-                && !shown.contains("public"),
-            "{shown}"
-        );
-        assert!(open(&mut world, "9422/tcp", "").2.starts_with("unchanged"));
+        set_exports(&mut world, &["*"]);
+        assert_eq!(opened(&world), ["zone internal: 9422/tcp"]);
 
-        world.cluster.exports[0].network = "*".into();
-        assert!(
-            open(&mut world, "9422/tcp", "").2.starts_with("unchanged"),
-            "the zone of all nodes is enough"
-        );
-
-        // Clients may come from elsewhere too.
-        world.cluster.exports[0].network = "10.9.0.0/16".into();
-        let (keeper, closed, shown) = open(&mut world, "9422/tcp", "");
+        set_exports(&mut world, &["172.16.0.0/24", "10.9.0.0/16"]);
         assert_eq!(
-            (keeper.as_str(), closed.as_str()),
-            ("firewalld's zones public and internal", "9422/tcp")
-        );
-        assert!(
-            shown.contains("firewall-cmd --zone=public --add-port=9422/tcp")
-                && !shown.contains("zone=internal"),
-            "{shown}"
+            opened(&world),
+            [
+                "zone public: 9422/tcp from 10.9.0.0/16",
+                "zone internal: 9422/tcp from 172.16.0.0/24"
+            ]
         );
     }
 
     #[test]
     fn firewall_no_changes_nothing_and_reports_the_commands() {
-        let mut world = StepFixture::without_jobs();
+        let mut world = chunkserver_with(ufw_status(&["Status: active"]));
         world.cluster.firewall = false;
-        world.facts_mut("node3").firewall = FirewallFacts {
-            backend: FirewallBackend::Ufw,
-            runtime_rules: vec!["Status: active".into()],
-            permanent_rules: Vec::new(),
-        };
-        let StepOutcome::Unchanged(reason) = world.plan("node3", plan_firewall) else {
+
+        let StepOutcome::Unchanged(reason) = world.plan("node3", plan_exact) else {
             panic!("it acts")
         };
-        assert!(reason.ends_with("`ufw allow 9422/tcp`"), "{reason}");
+        let command = "`ufw allow proto tcp from 172.16.0.0/24 to any port 9422`";
+        assert!(reason.ends_with(command), "{reason}");
     }
 
     #[test]
-    fn ufw_rules_are_planned_from_its_status() {
+    fn a_rule_for_everybody_is_withdrawn_after_the_narrow_one_is_added() {
+        let mut world = chunkserver_with(ufw_status(&["9422/tcp      ALLOW       Anywhere"]));
+        assert_eq!(
+            commands(&world.plan("node3", plan_exact)),
+            [
+                "ufw allow proto tcp from 172.16.0.0/24 to any port 9422",
+                "ufw delete allow 9422/tcp"
+            ]
+        );
+        assert_eq!(commands(&world.plan("node3", |view| plan_firewall(view, false))), [""; 0]);
+
+        // With a port filter, such a rule is the administrator's.
+        world.load_port_filters();
+        assert_eq!(commands(&world.plan("node3", plan_exact)), [""; 0]);
+    }
+
+    #[test]
+    fn only_mfsctls_rule_for_a_removed_export_is_withdrawn() {
+        let mut world = chunkserver_with(ufw_status(&[
+            "9422/tcp ALLOW 172.16.0.0/24",
+            "9422/tcp ALLOW 10.9.0.0/16",
+            "9422/tcp ALLOW 10.7.0.0/16",
+            "22/tcp ALLOW 10.9.0.0/16",
+        ]));
+        set_exports(&mut world, &["172.16.0.0/24", "10.9.0.0/16"]);
+        world.load_port_filters();
+
+        set_exports(&mut world, &["172.16.0.0/24"]);
+        assert_eq!(
+            commands(&world.plan("node3", plan_exact)),
+            ["ufw delete allow proto tcp from 10.9.0.0/16 to any port 9422"]
+        );
+    }
+
+    #[test]
+    fn mfsctls_narrow_rules_do_not_keep_an_export_from_everybody() {
+        let mut world = chunkserver_with(ufw_status(&["9422/tcp ALLOW 172.16.0.0/24"]));
+        world.load_port_filters();
+
+        set_exports(&mut world, &["*"]);
+        assert_eq!(commands(&world.plan("node3", plan_exact)), ["ufw allow 9422/tcp"]);
+    }
+
+    #[test]
+    fn a_public_web_monitor_is_neither_opened_nor_closed() {
         let mut world = StepFixture::without_jobs();
-        let status = |lines: &[&str]| FirewallFacts {
-            backend: FirewallBackend::Ufw,
-            runtime_rules: lines.iter().map(|l| (*l).to_owned()).collect(),
-            permanent_rules: Vec::new(),
-        };
-        world.facts_mut("node1").firewall =
-            status(&["Status: active", "9420/tcp                   ALLOW       Anywhere"]);
+        world.cluster.moosefs.cgi_unfiltered = true;
+        world.load_port_filters();
+        assert!(openings_of(&world, "node1").ends_with("0/24, 9425/tcp from 172.16.0.42"));
 
-        let shown = render_outcome(&world.plan("node1", plan_firewall));
-        assert!(
-            !shown.contains("9420")
-                && shown.contains("ufw allow 9421/tcp")
-                && shown.contains("ufw allow from 172.16.0.42"),
-            "{shown}"
-        );
-
-        let all = [
-            "9420:9421/tcp ALLOW Anywhere",
-            "9420/tcp ALLOW Anywhere",
-            "9421 ALLOW Anywhere",
-            "Anywhere ALLOW 172.16.0.42",
-        ];
-        world.facts_mut("node1").firewall = status(&all);
-        assert!(
-            matches!(world.plan("node1", plan_firewall), StepOutcome::Unchanged(_)),
-            "{}",
-            render_outcome(&world.plan("node1", plan_firewall))
-        );
+        world.facts_mut("node1").firewall = ufw_status(&["9425/tcp ALLOW Anywhere"]);
+        assert!(!render_outcome(&world.plan("node1", plan_exact)).contains("9425"));
     }
 
-    /// The master's port requires no password, and the first release left all firewalls to their
-    /// administrators.
     #[test]
-    fn port_restricted_to_the_nodes_is_not_opened_further() {
+    fn port_restricted_to_the_nodes_is_not_opened_to_everybody() {
         let mut world = StepFixture::without_jobs();
         world.cluster.ha.witnesses.clear();
+        world.cluster.exports[0].network = "*".into();
         let mut check = |keeper: FirewallBackend, now: Vec<String>, enough: bool| {
             let kept = if matches!(keeper, FirewallBackend::Firewalld(_)) {
                 now.clone()
@@ -496,7 +501,7 @@ mod tests {
                 permanent_rules: kept,
             };
             assert_eq!(
-                matches!(world.plan("node3", plan_firewall), StepOutcome::Unchanged(_)),
+                matches!(world.plan("node3", plan_exact), StepOutcome::Unchanged(_)),
                 enough,
                 "{now:?}"
             );
@@ -564,12 +569,12 @@ mod tests {
         let mut world = fixture_with_nftables("inet filter input");
         world.set_file("node3", NFTABLES_CONF, "include \"/etc/site.nft\"\n", 0o755);
         assert_eq!(
-            planned_actions(&world.plan("node3", plan_firewall)).len(),
+            planned_actions(&world.plan("node3", plan_exact)).len(),
             1,
             "a rule for a chain that is made elsewhere would break the file"
         );
         assert!(
-            planned_actions(&world.plan("node3", plan_firewall))[0]
+            planned_actions(&world.plan("node3", plan_exact))[0]
                 .title
                 .contains("only until the next boot")
         );
@@ -579,16 +584,16 @@ mod tests {
             format!("#!/usr/sbin/nft -f\nflush ruleset\ntable inet filter {{\n\t{chain}}}\n");
         world.set_file("node3", NFTABLES_CONF, &rules, 0o755);
 
-        let outcome = world.plan("node3", plan_firewall);
-        let rule = "insert rule inet filter input tcp dport 9422 accept comment \"mfsctl: \
-                    9422/tcp\"";
+        let outcome = world.plan("node3", plan_exact);
+        let rule = "insert rule inet filter input ip saddr 172.16.0.0/24 tcp dport 9422 accept \
+                    comment \"mfsctl: 9422/tcp from 172.16.0.0/24\"";
         assert!(render_outcome(&outcome).contains(rule), "{}", render_outcome(&outcome));
         assert_eq!(planned_actions(&outcome).len(), 2);
 
         world.apply_writes("node3", &outcome);
         world.facts_mut("node3").firewall.runtime_rules =
-            vec!["tcp dport 9422 accept comment \"mfsctl: 9422/tcp\"".into()];
-        assert!(matches!(world.plan("node3", plan_firewall), StepOutcome::Unchanged(_)));
+            vec![rule.replace("insert rule inet filter input ", "")];
+        assert!(matches!(world.plan("node3", plan_exact), StepOutcome::Unchanged(_)));
     }
 
     #[test]
@@ -596,12 +601,12 @@ mod tests {
         let mut world = fixture_with_nftables("inet nftables_svc INPUT");
         world.set_file("node3", NFTABLES_CONF_EL, "# include \"/etc/nftables/main.nft\"\n", 0o600);
         assert_eq!(
-            planned_actions(&world.plan("node3", plan_firewall)).len(),
+            planned_actions(&world.plan("node3", plan_exact)).len(),
             1,
             "it is not included"
         );
         world.set_file("node3", NFTABLES_CONF_EL, "include \"/etc/nftables/main.nft\"\n", 0o600);
-        let outcome = world.plan("node3", plan_firewall);
+        let outcome = world.plan("node3", plan_exact);
         assert!(
             planned_actions(&outcome).len() == 2
                 && !planned_actions(&outcome)[0].title.contains("boot"),
@@ -611,41 +616,19 @@ mod tests {
     }
 
     #[test]
-    fn the_peer_reaches_the_metalogger_port_without_a_metalogger_role() {
-        let mut world = StepFixture::without_jobs();
-        world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
-        let openings = format_openings(&required_openings(
-            &world.cluster,
-            world.cluster.node("node1").unwrap(),
-        ));
-        assert!(openings.contains("9419/tcp from 172.16.0.42"), "{openings}");
-    }
-
-    #[test]
-    fn metadata_ports_are_exposed_unless_the_firewall_admits_only_their_users() {
-        let cluster = crate::step::testing::reference_cluster();
-        let [master, peer] = cluster.masters();
-        let exposed = |backend, rule: &str| {
-            let facts = FirewallFacts {
-                backend,
-                runtime_rules: vec![rule.to_owned()],
-                ..FirewallFacts::default()
-            };
-            find_exposed_metadata_ports(&cluster, master, &facts)
+    fn a_port_is_closed_to_others_only_if_the_firewall_admits_no_more_than_its_users() {
+        let is_closed = |firewall: FirewallFacts| {
+            let mut world = StepFixture::new();
+            world.facts_mut("node1").firewall = firewall;
+            let view = world.view("node1");
+            let ports = node_ports(view.cluster, view.node);
+            let port = ports.iter().find(|port| port.service == Service::Metaloggers).unwrap();
+            is_closed_to_others(view.cluster, view.node, view.facts, port)
         };
 
-        assert_eq!(exposed(FirewallBackend::Inactive, ""), [9419, 9425]);
-        assert_eq!(exposed(FirewallBackend::Ufw, "9419/tcp ALLOW Anywhere"), [9419]);
-        assert_eq!(
-            exposed(
-                FirewallBackend::Ufw,
-                &format!("9425/tcp ALLOW {}", cluster.node("node6").unwrap().address)
-            ),
-            [9425]
-        );
-        assert_eq!(
-            exposed(FirewallBackend::Ufw, &format!("9419/tcp ALLOW {}", peer.address)),
-            [0_u16; 0]
-        );
+        assert!(!is_closed(FirewallFacts::default()));
+        assert!(!is_closed(ufw_status(&["9419/tcp ALLOW Anywhere"])));
+        assert!(!is_closed(ufw_status(&["9419/tcp ALLOW 172.16.0.11"])));
+        assert!(is_closed(ufw_status(&["9419/tcp ALLOW 172.16.0.42"])));
     }
 }

@@ -40,7 +40,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(
             promoted,
             "journalctl -t mfs-ha | grep 'clients admitted: 3 of 3 chunkservers have registered' \
-             && ! ip xfrm policy | grep block",
+             && ! ip xfrm policy | grep 'block priority 0 '",
         );
         w.sh(promoted, "mfsmaster test && ! mfsmaster -f start");
 
@@ -169,8 +169,8 @@ fn clients_are_admitted_without_the_agent(w: &mut LabWorld) {
     w.sh(
         &active,
         "setsid mfs-ha restart-master >/dev/null 2>&1 </dev/null & until ip xfrm policy | grep -q \
-         block; do sleep 0.1; done; until systemctl is-active -q moosefs-master; do sleep 0.1; \
-         done; pkill -STOP -f 'program restart-maste[r]'",
+         'block priority 0 '; do sleep 0.1; done; until systemctl is-active -q moosefs-master; do \
+         sleep 0.1; done; pkill -STOP -f 'program restart-maste[r]'",
     );
     assert_eq!(
         w.try_sh(WRITER_NODE, &can_connect, 20).0,

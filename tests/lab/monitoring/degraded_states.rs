@@ -11,13 +11,9 @@ use crate::monitoring::doctor::{
 };
 use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy, during_slow_resync};
 
-/// The findings that this small cluster always has, because it has only two witnesses and exports
-/// for everybody.
+/// The findings that this small cluster always has, because it has only two witnesses.
 const PERMANENT_FINDINGS: &[&str] = &[
     "witnesses-few",
-    "protocol-open",
-    "meta-export-open",
-    "root-export-open",
     "security-fixes-missing",
     "chunks-counting",
 ];

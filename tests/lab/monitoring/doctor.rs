@@ -15,9 +15,6 @@ use crate::monitoring::remedies::apply_remedy;
 /// holds files with goal 2.
 pub const PERMANENT_FINDINGS: &[&str] = &[
     "witnesses-few",
-    "protocol-open",
-    "meta-export-open",
-    "root-export-open",
     "security-fixes-missing",
     "chunks-undergoal",
     "chunks-endangered",

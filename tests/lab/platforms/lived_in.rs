@@ -147,9 +147,6 @@ pub const SCENARIOS: &[LabScenario] = &[
             w,
             &[
                 "witnesses-few",
-                "protocol-open",
-                "meta-export-open",
-                "root-export-open",
                 "security-fixes-missing",
             ],
         );

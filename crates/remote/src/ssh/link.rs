@@ -76,6 +76,11 @@ struct HeldCommand {
 }
 
 impl SshLink {
+    /// Returns the address to which the socket is connected, if it is a TCP socket.
+    pub fn peer_address(&self) -> Option<std::net::SocketAddr> {
+        std::net::TcpStream::from(self.socket.try_clone().ok()?).peer_addr().ok()
+    }
+
     /// Takes over an authenticated session and makes it nonblocking. `socket` is the socket that
     /// the session uses.
     pub fn new(node: &str, session: Session, socket: Arc<OwnedFd>, options: &SshOptions) -> Self {

@@ -152,6 +152,34 @@ pub(super) fn dial_host(
     Ok(stream)
 }
 
+/// Connects to `address` from the network namespace and the source address of `settings`, and
+/// closes the connection.
+pub(super) fn connect_once(
+    settings: &ResolvedSshSettings,
+    address: SocketAddr,
+    timeout: Duration,
+) -> io::Result<()> {
+    let connect = || {
+        settings.netns.as_deref().map_or(Ok(()), enter_namespace)?;
+        match &settings.bind_source {
+            Some(source) => connect_bound_socket(source.bind_socket(&address)?, &address, timeout),
+            None => TcpStream::connect_timeout(&address, timeout),
+        }
+    };
+
+    // A thread stays in the namespace that it has entered.
+    let outcome = thread::scope(|scope| {
+        let helper = thread::Builder::new().spawn_scoped(scope, connect)?;
+        helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    });
+    outcome.map(drop)
+}
+
+fn enter_namespace(path: &std::path::Path) -> io::Result<()> {
+    let namespace = File::open(path)?;
+    Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
+}
+
 /// Moves the calling thread into the configured network namespace, resolves the host, and tries its
 /// addresses in turn. The addresses share `timeout`.
 fn resolve_and_connect(
@@ -160,11 +188,7 @@ fn resolve_and_connect(
 ) -> Result<TcpStream, RemoteError> {
     let deadline = Instant::now() + timeout;
     if let Some(path) = &settings.netns {
-        let enter = || -> io::Result<()> {
-            let namespace = File::open(path)?;
-            Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
-        };
-        enter().map_err(|e| {
+        enter_namespace(path).map_err(|e| {
             settings_error(
                 settings,
                 format!("cannot enter network namespace {}: {e}", path.display()),

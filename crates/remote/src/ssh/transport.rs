@@ -9,9 +9,11 @@ use std::time::{Duration, Instant};
 use ssh2::{Channel, Session};
 
 use super::connect_timeout_error;
+use super::direct::DirectRoute;
 use super::error_code::{is_channel_refused, ssh_error_message};
 use super::link::{CHANNEL_TIMEOUT, LinkFailure, SshLink};
 use super::login_shell::{OutputMarkers, OutputReader};
+use super::settings::ResolvedSshSettings;
 use super::sudo::RootAccess;
 use crate::{
     CommandExit, CommandOutput, CommandRequest, OutputSink, PartialStdout, RemoteError,
@@ -61,6 +63,8 @@ pub(super) struct SshTransport {
     /// Whether opening a tunnel has timed out. libssh2 cannot cancel that, so the session cannot
     /// open another channel.
     has_half_open_tunnel: bool,
+    /// The settings of the connection, if it uses neither a jump host nor a proxy.
+    pub direct_settings: Option<ResolvedSshSettings>,
 }
 
 /// A command that has been sent to the node and whose result has not been collected.
@@ -90,6 +94,7 @@ impl SshTransport {
             output_limit,
             background_command: None,
             has_half_open_tunnel: false,
+            direct_settings: None,
         }
     }
 
@@ -514,6 +519,19 @@ impl Transport for SshTransport {
 
     fn attach_terminal(&mut self, command: Option<&str>) -> Result<CommandExit, RemoteError> {
         super::terminal::run_interactive_session(&mut self.link, command)
+    }
+
+    fn direct_route(&mut self) -> Option<DirectRoute> {
+        let settings = self.direct_settings.clone()?;
+        let peer = self.link.peer_address()?;
+
+        // sudo removes the variable, so this command runs as the login user.
+        let root_access = std::mem::replace(&mut self.root_access, RootAccess::RootLogin);
+        let request = CommandRequest::new(["printenv", "SSH_CONNECTION"]);
+        let output = self.run(&request.with_timeout(COMMAND_START_TIMEOUT));
+        self.root_access = root_access;
+
+        DirectRoute::new(&settings, peer, &output.ok()?.stdout_text())
     }
 
     fn needs_reconnect(&self) -> bool {

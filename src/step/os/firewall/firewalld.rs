@@ -1,82 +1,81 @@
 //! Reads and changes the rules of firewalld's zones.
 
-use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
-
 use indexmap::IndexSet;
 
 use super::matching::{
-    is_port_in_list, missing_openings, other_node_addresses, parse_port_range,
-    sources_cover_opening,
+    AddressRange, AllowRule, EVERYBODY, RuleChanges, Traffic, address_range, host_range,
+    is_covered, parse_port_range,
 };
-use super::opening::{FirewallOpening, format_openings};
+use super::opening::{FirewallNeeds, FirewallOpening, format_openings};
 use crate::fact::firewall::FirewallFacts;
-use crate::inventory::model::{Cluster, Node};
+use crate::fact::port_filter::parse_prefix;
 use crate::inventory::rule::parse_network_range;
-use crate::step::{HostAction, StepView};
+use crate::step::HostAction;
 
-/// Assigns the `required` openings to the firewalld zones that receive their senders' packets.
-/// `interface_zone`, the zone of the node's interface, is always the first in the result.
-///
-/// A zone that is bound to a sender's network takes precedence over the interface's zone. Clients
-/// are assumed to come from the networks of the exports; an export to everybody contributes no
-/// network.
-pub(in crate::step) fn openings_by_zone<'a>(
-    cluster: &Cluster,
-    firewall_facts: &'a FirewallFacts,
+const PERMANENT: &str = "--permanent";
+
+/// How one zone differs from what a node needs.
+pub(super) struct ZoneChanges<'a> {
+    pub zone: &'a str,
+    /// Whether the zone receives any traffic that the node needs.
+    pub is_used: bool,
+    pub runtime: RuleChanges,
+    pub permanent: RuleChanges,
+}
+
+/// Compares each zone that can receive the node's traffic with `needs`, beginning with
+/// `interface_zone`, the zone of the node's interface.
+pub(super) fn compare_zones<'a>(
+    needs: &FirewallNeeds,
+    facts: &'a FirewallFacts,
     interface_zone: &'a str,
-    required: &[FirewallOpening],
-) -> Vec<(&'a str, Vec<FirewallOpening>)> {
-    let mut zone_sources: Vec<(&str, (u32, u32))> = Vec::new();
+    withdraws: bool,
+) -> Vec<ZoneChanges<'a>> {
+    let bindings = source_bindings(&facts.runtime_rules);
+    let zones: IndexSet<&str> =
+        [interface_zone].into_iter().chain(bindings.iter().map(|(zone, _)| *zone)).collect();
+
+    // A zone that is bound to a sender's address takes precedence over the interface's zone.
+    let receives = |zone: &str, (first, last): AddressRange| {
+        let overlaps = |source: &AddressRange| source.0 <= last && first <= source.1;
+        let own = needs.own_addresses.iter().copied().map(host_range);
+        let bound = bindings.iter().map(|(_, source)| *source).chain(own);
+
+        bindings.iter().any(|(name, source)| *name == zone && overlaps(source))
+            || (zone == interface_zone && !is_covered((first, last), bound))
+    };
+    // An export to everybody adds no zone to those of the nodes.
+    let arrives_in = |zone: &str, opening: &FirewallOpening| match opening.source {
+        Some(source) => receives(zone, address_range(source)),
+        None => needs.other_nodes.iter().any(|node| receives(zone, host_range(*node))),
+    };
+
+    let compare = |zone: &'a str| {
+        let openings: Vec<FirewallOpening> =
+            needs.required.iter().filter(|opening| arrives_in(zone, opening)).copied().collect();
+        let [runtime, permanent] = [&facts.runtime_rules, &facts.permanent_rules].map(|lines| {
+            let rules = parse_zone_rules(needs, lines_of_zone(lines, zone));
+            RuleChanges::new(needs, &openings, &rules, withdraws)
+        });
+        ZoneChanges { zone, is_used: !openings.is_empty(), runtime, permanent }
+    };
+    zones.into_iter().map(compare).collect()
+}
+
+/// Returns the networks that are bound to a zone, each with the zone's name.
+fn source_bindings(lines: &[String]) -> Vec<(&str, AddressRange)> {
+    let mut bindings = Vec::new();
     let mut zone = "";
-    for line in &firewall_facts.runtime_rules {
+    for line in lines {
         if is_zone_header(line) {
             zone = line.split_whitespace().next().unwrap_or_default();
         } else if let Some(sources) = line.trim_start().strip_prefix("sources:") {
-            zone_sources.extend(
+            bindings.extend(
                 sources.split_whitespace().filter_map(parse_network_range).map(|net| (zone, net)),
             );
         }
     }
-
-    let host = |address: Ipv4Addr| (u32::from(address), u32::from(address));
-    let clients = cluster
-        .exports
-        .iter()
-        .filter_map(|e| parse_network_range(&e.network))
-        .filter(|net| *net != (0, u32::MAX));
-    let all_senders: Vec<(u32, u32)> =
-        cluster.nodes.iter().flat_map(Node::addresses).map(host).chain(clients).collect();
-    let applies_to_zone = |zone: &str, opening: &FirewallOpening| {
-        let senders = opening.source.map_or_else(|| all_senders.clone(), |from| vec![host(from)]);
-        senders.iter().any(|(first, last)| {
-            let matching_zones: Vec<&str> = zone_sources
-                .iter()
-                .filter(|(_, net)| net.0 <= *first && *last <= net.1)
-                .map(|(zone, _)| *zone)
-                .collect();
-            matching_zones.contains(&zone) || (matching_zones.is_empty() && zone == interface_zone)
-        })
-    };
-
-    let names: IndexSet<&str> =
-        [interface_zone].into_iter().chain(zone_sources.iter().map(|(zone, _)| *zone)).collect();
-    let with_openings = |zone: &'a str| {
-        (
-            zone,
-            required
-                .iter()
-                .filter(|opening| applies_to_zone(zone, opening))
-                .copied()
-                .collect::<Vec<FirewallOpening>>(),
-        )
-    };
-
-    names
-        .into_iter()
-        .map(with_openings)
-        .filter(|(zone, openings)| *zone == interface_zone || !openings.is_empty())
-        .collect()
+    bindings
 }
 
 /// Returns whether a line of `firewall-cmd --list-all-zones` starts a zone, as `public (active)`
@@ -87,56 +86,37 @@ fn is_zone_header(line: &str) -> bool {
 
 /// Returns the lines of `firewall-cmd --list-all-zones` that describe `zone`. The slice is empty if
 /// the zone is not listed.
-pub(in crate::step) fn lines_of_zone<'a>(lines: &'a [String], zone: &str) -> &'a [String] {
+fn lines_of_zone<'a>(lines: &'a [String], zone: &str) -> &'a [String] {
     let mut parts = lines.chunk_by(|_, next| !is_zone_header(next));
     parts
         .find(|part| is_zone_header(&part[0]) && part[0].split_whitespace().next() == Some(zone))
         .unwrap_or_default()
 }
 
-/// Returns the actions that add the missing openings to each zone's runtime and permanent rules.
-pub(super) fn firewalld_opening_actions(
-    view: &StepView,
-    interface_zone: &str,
-    required: &[FirewallOpening],
-) -> Vec<HostAction> {
-    let firewall_facts = &view.facts.firewall;
-    let mut actions = Vec::new();
-    let other_nodes = other_node_addresses(view.cluster, view.node);
-    for (zone, zone_openings) in
-        openings_by_zone(view.cluster, firewall_facts, interface_zone, required)
-    {
-        let [now, permanent] = [&firewall_facts.runtime_rules, &firewall_facts.permanent_rules]
-            .map(|lines| {
-                missing_openings(
-                    &other_nodes,
-                    lines_of_zone(lines, zone),
-                    &zone_openings,
-                    is_open_in_zone,
-                )
-            });
+/// Returns the actions that add the missing rules to a zone, and then remove the outdated ones.
+pub(super) fn zone_actions(changes: &ZoneChanges) -> Vec<HostAction> {
+    let ZoneChanges { zone, runtime, permanent, .. } = changes;
+    let place = format!("in firewalld's zone {zone}");
+    let calls = [
+        (format!("open {place}"), "add", None, &runtime.missing),
+        (format!("keep open {place} after a reload"), "add", Some(PERMANENT), &permanent.missing),
+        (format!("close {place}"), "remove", None, &runtime.outdated),
+        (format!("close {place} for good"), "remove", Some(PERMANENT), &permanent.outdated),
+    ];
 
-        actions.extend(firewalld_actions(
-            zone,
-            "add",
-            &[],
-            &now,
-            &format!("open in firewalld's zone {zone}"),
-        ));
-
-        let title = format!("keep open in firewalld's zone {zone} after a reload");
-        actions.extend(firewalld_actions(zone, "add", &["--permanent"], &permanent, &title));
-    }
-    actions
+    let to_actions = |(title, verb, option, openings): (String, _, _, &Vec<FirewallOpening>)| {
+        firewall_cmd_calls(zone, verb, option, openings, &title)
+    };
+    calls.into_iter().flat_map(to_actions).collect()
 }
 
 /// Returns the `firewall-cmd` calls that open (`verb` is `add`) or close (`remove`) `openings` in
 /// `zone`. firewalld accepts any number of rules per call but only of one kind, so ports and rich
 /// rules get a call each.
-pub(in crate::step) fn firewalld_actions(
+fn firewall_cmd_calls(
     zone: &str,
     verb: &str,
-    extra_options: &[&str],
+    extra_option: Option<&str>,
     openings: &[FirewallOpening],
     title: &str,
 ) -> Vec<HostAction> {
@@ -147,49 +127,17 @@ pub(in crate::step) fn firewalld_actions(
         _ => format!("--{verb}-rich-rule={}", format_rich_rule(opening)),
     };
     let command = |openings: Vec<FirewallOpening>| {
-        let head =
-            ["firewall-cmd"].into_iter().chain(extra_options.iter().copied()).map(str::to_owned);
+        let head = ["firewall-cmd"].into_iter().chain(extra_option).map(str::to_owned);
         let argv = head.chain([format!("--zone={zone}")]).chain(openings.iter().map(option));
         HostAction::run(format!("{title}: {}", format_openings(&openings)), argv)
     };
     [plain, rich].into_iter().filter(|openings| !openings.is_empty()).map(command).collect()
 }
 
-/// Returns whether a firewalld zone has `opening` in exactly the form that mfsctl creates. `lines`
-/// is the zone's output of `--list-all`.
-///
-/// Since 0.9 firewalld merges adjacent ports into a range. Such a range counts if each of its ports
-/// is in `all_openings`.
-pub(in crate::step) fn zone_has_mfsctl_rule(
-    lines: &[String],
-    opening: &FirewallOpening,
-    all_openings: &[FirewallOpening],
-) -> bool {
-    let rule = format_rich_rule(opening);
-    let is_ours =
-        |port: u16| all_openings.contains(&FirewallOpening { port: Some(port), source: None });
-    match (opening.port, opening.source) {
-        (Some(port), None) => {
-            let ports = lines
-                .iter()
-                .find_map(|l| l.trim_start().strip_prefix("ports:"))
-                .unwrap_or_default();
-            let mut ranges = ports.split_whitespace().filter_map(parse_tcp_port_range);
-            ranges.any(|mut range| range.contains(&port) && range.all(is_ours))
-        }
-        _ => lines.iter().any(|l| l.trim() == rule),
-    }
-}
-
-/// Parses `9420-9421/tcp` or `9420/tcp`. Returns `None` for other protocols.
-fn parse_tcp_port_range(token: &str) -> Option<RangeInclusive<u16>> {
-    parse_port_range(token.strip_suffix("/tcp")?)
-}
-
 /// Formats `opening` as a firewalld rich rule, exactly as firewalld prints it back.
 fn format_rich_rule(opening: &FirewallOpening) -> String {
     let from = opening
-        .source
+        .source_text()
         .map(|from| format!("family=\"ipv4\" source address=\"{from}\" "))
         .unwrap_or_default();
     match opening.port {
@@ -198,46 +146,58 @@ fn format_rich_rule(opening: &FirewallOpening) -> String {
     }
 }
 
-/// Returns whether a firewalld zone allows `opening`. `lines` is the zone's output of `--list-all`.
-pub(super) fn is_open_in_zone(
-    other_nodes: &[Ipv4Addr],
-    lines: &[String],
-    opening: &FirewallOpening,
-) -> bool {
-    let values_of = |key: &str| {
-        lines
-            .iter()
-            .find_map(|l| l.trim_start().strip_prefix(key))
-            .unwrap_or_default()
-            .split_whitespace()
-    };
-    let plain = match opening.port {
-        Some(port) => {
-            values_of("ports:").filter_map(parse_tcp_port_range).any(|range| range.contains(&port))
+/// Parses a zone's output of `--list-all`.
+fn parse_zone_rules(needs: &FirewallNeeds, lines: &[String]) -> Vec<AllowRule> {
+    let for_everybody = |traffic| AllowRule { traffic, source: EVERYBODY, opening: None };
+    let mut rules = Vec::new();
+    for line in lines.iter().map(|line| line.trim()) {
+        let mut words = line.split_whitespace();
+        match words.next() {
+            Some("target:") if words.any(|word| word == "ACCEPT") => {
+                rules.push(for_everybody(Traffic::All));
+            }
+            Some("protocols:") if words.any(|word| word == "vrrp") => {
+                rules.push(for_everybody(Traffic::Vrrp));
+            }
+            Some("ports:") => rules.extend(words.flat_map(|ports| parse_ports(needs, ports))),
+            Some("rule") => rules.extend(parse_rich_rule(needs, line)),
+            _ => {}
         }
-        None => values_of("protocols:").any(|token| token == "vrrp"),
-    };
-
-    let rule = format_rich_rule(opening);
-    let open = plain
-        || values_of("target:").any(|token| token == "ACCEPT")
-        || lines.iter().any(|l| l.trim() == rule);
-    open || sources_cover_opening(
-        other_nodes,
-        opening,
-        lines.iter().filter_map(|l| rich_rule_source(l.trim(), opening.port)),
-    )
+    }
+    rules
 }
 
-/// Returns the source address of a firewalld rich rule if the rule accepts all traffic, or TCP to
-/// `port`.
-fn rich_rule_source(rule: &str, port: Option<u16>) -> Option<&str> {
+/// Parses `9420/tcp` or `9420-9421/tcp`. Since 0.9 firewalld merges adjacent ports into a range,
+/// which counts as mfsctl's if each of its ports does.
+fn parse_ports(needs: &FirewallNeeds, text: &str) -> Vec<AllowRule> {
+    let Some(ports) = text.strip_suffix("/tcp").and_then(parse_port_range) else {
+        return Vec::new();
+    };
+
+    let openings = ports.clone().map(|port| FirewallOpening { port: Some(port), source: None });
+    if openings.clone().all(|opening| needs.may_have_opened(&opening)) {
+        return openings.map(AllowRule::own).collect();
+    }
+    vec![AllowRule { traffic: Traffic::Tcp(ports), source: EVERYBODY, opening: None }]
+}
+
+/// Parses a rich rule that accepts all traffic, TCP ports or VRRP from a source.
+fn parse_rich_rule(needs: &FirewallNeeds, rule: &str) -> Option<AllowRule> {
     let (from, remainder) =
         rule.strip_prefix("rule family=\"ipv4\" source address=\"")?.split_once("\" ")?;
-    let ports = remainder
-        .strip_prefix("port port=\"")
-        .and_then(|remainder| remainder.strip_suffix("\" protocol=\"tcp\" accept"));
-    (remainder == "accept"
-        || port.zip(ports).is_some_and(|(port, ports)| is_port_in_list(port, ports)))
-    .then_some(from)
+    let (traffic, port) = match remainder {
+        "accept" => (Traffic::All, None),
+        "protocol value=\"vrrp\" accept" => (Traffic::Vrrp, None),
+        _ => {
+            let ports = remainder.strip_prefix("port port=\"")?;
+            let ports = parse_port_range(ports.strip_suffix("\" protocol=\"tcp\" accept")?)?;
+            (Traffic::Tcp(ports.clone()), Some(*ports.start()))
+        }
+    };
+
+    let opening = FirewallOpening { port, source: parse_prefix(from) };
+    if format_rich_rule(&opening) == rule && needs.may_have_opened(&opening) {
+        return Some(AllowRule::own(opening));
+    }
+    AllowRule::foreign(traffic, from)
 }

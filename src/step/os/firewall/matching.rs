@@ -1,68 +1,136 @@
-//! Matches the ports and sources of firewall rules against openings, for all kinds of firewall.
+//! Compares the rules of any kind of firewall with what a node needs. The entry point is
+//! [`RuleChanges::new`].
 
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use super::opening::FirewallOpening;
-use crate::inventory::model::{Cluster, Node};
+use ipnet::Ipv4Net;
+
+use super::opening::{FirewallNeeds, FirewallOpening};
 use crate::inventory::rule::parse_network_range;
 
-/// Returns the addresses that must be admitted for a public port to count as open: those of all
-/// other nodes.
-///
-/// In a cluster of two nodes the node's own address is included too. Otherwise mfsctl's own ufw
-/// rule for VRRP, which admits all traffic from the peer, would make every port count as open.
-pub(super) fn other_node_addresses(cluster: &Cluster, node: &Node) -> Vec<Ipv4Addr> {
-    let is_included = |other: &&Node| other.name != node.name || cluster.nodes.len() < 3;
-    cluster.nodes.iter().filter(is_included).map(|other| other.address).collect()
+/// The first and the last address of a range.
+pub(super) type AddressRange = (u32, u32);
+
+pub(super) const EVERYBODY: AddressRange = (0, u32::MAX);
+
+/// The traffic that a rule accepts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Traffic {
+    All,
+    Tcp(RangeInclusive<u16>),
+    Vrrp,
 }
 
-/// A function that decides whether the listed rules of a firewall allow an opening. Its first
-/// argument is the result of [`other_node_addresses`].
-type OpeningPredicate = fn(&[Ipv4Addr], &[String], &FirewallOpening) -> bool;
-
-/// Returns those of the `required` openings that, according to `is_open`, no rule in `lines`
-/// allows.
-pub(super) fn missing_openings(
-    other_nodes: &[Ipv4Addr],
-    lines: &[String],
-    required: &[FirewallOpening],
-    is_open: OpeningPredicate,
-) -> Vec<FirewallOpening> {
-    required.iter().filter(|opening| !is_open(other_nodes, lines, opening)).copied().collect()
+/// A rule that accepts traffic from a range of addresses.
+#[derive(Debug, Clone)]
+pub(super) struct AllowRule {
+    pub traffic: Traffic,
+    pub source: AddressRange,
+    /// The opening for which mfsctl has added the rule. `None` for the administrator's rules.
+    pub opening: Option<FirewallOpening>,
 }
 
-/// Returns whether `allowed_sources` (networks and addresses) include every sender that `opening`
-/// needs.
-///
-/// For a public port it is enough that all other nodes are included: an administrator who restricts
-/// the port to them has decided who may connect.
-pub(super) fn sources_cover_opening<'a>(
-    other_nodes: &[Ipv4Addr],
-    opening: &FirewallOpening,
-    allowed_sources: impl Iterator<Item = &'a str>,
-) -> bool {
-    let networks: Vec<(u32, u32)> = allowed_sources.filter_map(parse_network_range).collect();
-    let is_allowed = |address: &Ipv4Addr| {
-        networks.iter().any(|(first, last)| (*first..=*last).contains(&u32::from(*address)))
-    };
-    match &opening.source {
-        Some(source) => is_allowed(source),
-        None => other_nodes.iter().all(is_allowed),
+impl AllowRule {
+    /// Returns mfsctl's rule for `opening`.
+    pub fn own(opening: FirewallOpening) -> Self {
+        Self {
+            traffic: opening.port.map_or(Traffic::Vrrp, |port| Traffic::Tcp(port..=port)),
+            source: opening.source.map_or(EVERYBODY, address_range),
+            opening: Some(opening),
+        }
     }
+
+    /// Returns the administrator's rule, unless `source` is neither an address nor a network.
+    pub fn foreign(traffic: Traffic, source: &str) -> Option<Self> {
+        Some(Self { traffic, source: parse_network_range(source)?, opening: None })
+    }
+
+    /// Returns whether it accepts the TCP `port`, or VRRP for `None`.
+    fn accepts(&self, port: Option<u16>) -> bool {
+        match &self.traffic {
+            Traffic::All => true,
+            Traffic::Tcp(ports) => port.is_some_and(|port| ports.contains(&port)),
+            Traffic::Vrrp => port.is_none(),
+        }
+    }
+}
+
+/// How a list of rules differs from what a node needs.
+#[derive(Default)]
+pub(super) struct RuleChanges {
+    /// The openings that no rule allows, once the outdated ones are gone.
+    pub missing: Vec<FirewallOpening>,
+    /// mfsctl's rules that admit a source which does not need the port.
+    pub outdated: Vec<FirewallOpening>,
+}
+
+impl RuleChanges {
+    /// Compares `rules` with `openings`, which are those of `needs` that arrive at these rules.
+    pub fn new(
+        needs: &FirewallNeeds,
+        openings: &[FirewallOpening],
+        rules: &[AllowRule],
+        withdraws: bool,
+    ) -> Self {
+        let is_outdated = |opening: &FirewallOpening| {
+            withdraws && !needs.required.iter().any(|required| required.includes(opening))
+        };
+        let (outdated, kept): (Vec<&AllowRule>, Vec<&AllowRule>) =
+            rules.iter().partition(|rule| rule.opening.as_ref().is_some_and(is_outdated));
+
+        Self {
+            missing: openings.iter().filter(|o| !is_allowed(needs, &kept, o)).copied().collect(),
+            outdated: outdated.iter().filter_map(|rule| rule.opening).collect(),
+        }
+    }
+}
+
+/// Returns whether `rules` admit every sender that `opening` needs.
+///
+/// For a port that is exported to everybody, it is enough that the administrator's rules admit all
+/// other nodes: whoever restricts the port to them has decided who may connect.
+fn is_allowed(needs: &FirewallNeeds, rules: &[&AllowRule], opening: &FirewallOpening) -> bool {
+    let accepting = || rules.iter().filter(|rule| rule.accepts(opening.port));
+    if let Some(network) = opening.source {
+        let own = needs.own_addresses.iter().copied().map(host_range);
+        return is_covered(address_range(network), accepting().map(|rule| rule.source).chain(own));
+    }
+
+    let foreign = || accepting().filter(|rule| rule.opening.is_none()).map(|rule| rule.source);
+    accepting().any(|rule| rule.source == EVERYBODY)
+        || needs.other_nodes.iter().all(|node| is_covered(host_range(*node), foreign()))
+}
+
+/// Returns whether every address of `range` lies in one of the `parts`.
+pub(super) fn is_covered(range: AddressRange, parts: impl Iterator<Item = AddressRange>) -> bool {
+    let mut parts = Vec::from_iter(parts);
+    parts.sort_unstable();
+
+    let mut next = u64::from(range.0);
+    for (first, last) in parts {
+        if u64::from(first) <= next {
+            next = next.max(u64::from(last) + 1);
+        }
+    }
+    next > u64::from(range.1)
+}
+
+pub(super) fn address_range(network: Ipv4Net) -> AddressRange {
+    (network.network().into(), network.broadcast().into())
+}
+
+pub(super) fn host_range(address: Ipv4Addr) -> AddressRange {
+    address_range(address.into())
 }
 
 /// Parses a range such as `9420-9421`, or a single port.
 pub(super) fn parse_port_range(text: &str) -> Option<RangeInclusive<u16>> {
-    let (from, to) = text.split_once('-').unwrap_or((text, text));
+    let (from, to) = text.split_once(['-', ':']).unwrap_or((text, text));
     Some(from.parse().ok()?..=to.parse().ok()?)
 }
 
-/// Returns whether `port` is in a list of ports and ranges, such as `9419-9421, 9425` or ufw's
-/// `9419:9421,9425`.
-pub(super) fn is_port_in_list(port: u16, list: &str) -> bool {
-    list.replace(':', "-")
-        .split(',')
-        .filter_map(|part| parse_port_range(part.trim()))
-        .any(|range| range.contains(&port))
+/// Parses a list of TCP ports and ranges, such as `9419-9421, 9425` or ufw's `9419:9421,9425`.
+pub(super) fn parse_port_list(list: &str) -> Vec<Traffic> {
+    list.split(',').filter_map(|part| parse_port_range(part.trim())).map(Traffic::Tcp).collect()
 }

@@ -1,90 +1,99 @@
 //! Reads and changes the rules of an nftables chain, and the file that creates it at boot.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
 
-use super::matching::{is_port_in_list, sources_cover_opening};
+use super::matching::{AllowRule, RuleChanges, Traffic, parse_port_list};
 use super::opening::{FirewallOpening, format_openings};
 use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
 use crate::step::config::managed_block;
+use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepRefusal, StepView};
 
 /// Name of mfsctl's block in the configuration file of nftables.
-pub(in crate::step) const NFTABLES_BLOCK: &str = "firewall";
+pub(super) const NFTABLES_BLOCK: &str = "firewall";
 
-/// Returns the actions that add the `closed` openings to `chain`, and that keep mfsctl's rules in
-/// the file that nftables loads at boot.
-pub(super) fn nftables_opening_actions(
+/// Deletes the rules that contain one of the lines of the standard input. Arguments: the family,
+/// the table and the chain.
+const DELETE_RULES: &str = r#"comments=$(cat) && rules=$(nft -a list chain "$@") || exit
+printf '%s\n' "$rules" | grep -F -e "$comments" | sed -n 's/.*# handle \([0-9]*\)$/\1/p' |
+while read -r handle; do nft delete rule "$@" handle "$handle" || exit; done"#;
+
+/// Returns the actions that apply `changes` to `chain`, and that keep mfsctl's rules in the file
+/// that nftables loads at boot.
+pub(super) fn nftables_actions(
     view: &StepView,
     chain: &str,
-    required: &[FirewallOpening],
-    firewall_name: &str,
-    closed: &[FirewallOpening],
+    changes: &RuleChanges,
 ) -> Result<Vec<HostAction>, StepRefusal> {
-    let firewall_facts = &view.facts.firewall;
+    let RuleChanges { missing, outdated } = changes;
     let file = nftables_boot_file(view, chain);
     let mut actions = Vec::new();
-    if !closed.is_empty() {
-        let rules: String = closed.iter().map(|o| format_nft_rule(chain, o) + "\n").collect();
+    if !missing.is_empty() {
+        let rules: String = missing.iter().map(|o| format_nft_rule(chain, o) + "\n").collect();
         let boot_note = if file.is_some() {
             ""
         } else {
             "; only until the next boot: add these rules where that chain is defined"
         };
-        actions.push(
-            HostAction::run(
-                format!("open in {firewall_name}: {}{boot_note}", format_openings(closed)),
-                ["nft", "-f", "-"],
-            )
-            .with_stdin(rules),
-        );
+        let title = format!("open in nftables' {chain}: {}{boot_note}", format_openings(missing));
+        actions.push(HostAction::run(title, ["nft", "-f", "-"]).with_stdin(rules));
     }
+    actions.extend(nftables_deletion(chain, outdated));
 
     if let Some((path, text)) = file {
-        let needed = required.iter().filter(|o| {
-            closed.contains(o) || nft_has_mfsctl_rule(&firewall_facts.runtime_rules, o)
-        });
-        let rules: Vec<String> = needed.map(|o| format_nft_rule(chain, o)).collect();
+        let loaded = parse_nft_rules(&view.facts.firewall.runtime_rules);
+        let kept = loaded.iter().filter_map(|rule| rule.opening).filter(|o| !outdated.contains(o));
+        let openings: BTreeSet<FirewallOpening> = kept.chain(missing.iter().copied()).collect();
+
+        let rules: Vec<String> = openings.iter().map(|o| format_nft_rule(chain, o)).collect();
         let edited = managed_block::replace_block(path, text, NFTABLES_BLOCK, &rules)?;
         actions.extend(managed_block::ensure_edited_file(view, path, text, edited, None)?);
     }
     Ok(actions)
 }
 
-/// Formats the nftables command that inserts an accept rule for `opening` into `chain`. The rule's
-/// comment identifies it later.
+/// Returns the action that deletes mfsctl's rules for `openings` from `chain`, if there are any.
+pub(super) fn nftables_deletion(chain: &str, openings: &[FirewallOpening]) -> Option<HostAction> {
+    if openings.is_empty() {
+        return None;
+    }
+
+    let title = format!("close in nftables' {chain}: {}", format_openings(openings));
+    let command = script_command(DELETE_RULES, &Vec::from_iter(chain.split(' ')));
+    let comments: String = openings.iter().map(|opening| format_comment(opening) + "\n").collect();
+    Some(HostAction::run(title, command).with_stdin(comments))
+}
+
+/// Formats the nftables command that inserts an accept rule for `opening` into `chain`.
 fn format_nft_rule(chain: &str, opening: &FirewallOpening) -> String {
-    let from = opening.source.map(|from| format!("ip saddr {from} ")).unwrap_or_default();
+    let from = opening.source_text().map(|from| format!("ip saddr {from} ")).unwrap_or_default();
     let protocol_match = opening
         .port
         .map_or_else(|| "ip protocol 112".to_owned(), |port| format!("tcp dport {port}"));
-    format!("insert rule {chain} {from}{protocol_match} accept comment \"mfsctl: {opening}\"")
+    format!("insert rule {chain} {from}{protocol_match} accept {}", format_comment(opening))
 }
 
-/// Returns whether the rules of an nftables chain allow `opening`, through mfsctl's rule or one of
-/// the administrator's.
-pub(super) fn is_open_in_nft_chain(
-    other_nodes: &[Ipv4Addr],
-    lines: &[String],
-    opening: &FirewallOpening,
-) -> bool {
-    let from = lines
-        .iter()
-        .filter_map(|line| nft_rule_sources(line, opening.port))
-        .flat_map(|from| from.split(", "));
-    nft_has_mfsctl_rule(lines, opening) || sources_cover_opening(other_nodes, opening, from)
+/// Formats the comment that identifies mfsctl's rule for `opening`.
+fn format_comment(opening: &FirewallOpening) -> String {
+    format!("comment \"mfsctl: {opening}\"")
 }
 
-/// Returns whether an nftables chain has mfsctl's rule for `opening`, recognised by its comment.
-fn nft_has_mfsctl_rule(lines: &[String], opening: &FirewallOpening) -> bool {
-    let comment = format!("comment \"mfsctl: {opening}\"");
-    lines.iter().any(|line| line.contains(&comment))
+/// Parses the rules of a chain: mfsctl's by their comments, and those of the administrator's that
+/// mfsctl understands.
+pub(super) fn parse_nft_rules(lines: &[String]) -> Vec<AllowRule> {
+    let parse_own = |line: &str| {
+        let (text, _) = line.split_once("comment \"mfsctl: ")?.1.split_once('"')?;
+        Some(vec![AllowRule::own(FirewallOpening::parse(text)?)])
+    };
+    let parsed = lines.iter().filter_map(|line| parse_own(line).or_else(|| parse_foreign(line)));
+    parsed.flatten().collect()
 }
 
-/// Returns the source addresses of an nftables rule if it accepts all traffic, or TCP to `port`,
-/// with no further condition. An example is `ip saddr { 10.0.0.0/24, 10.1.0.0/24 } tcp dport
-/// 9419-9422 accept`.
-fn nft_rule_sources(rule: &str, port: Option<u16>) -> Option<&str> {
-    let mut from = None;
+/// Parses a rule that accepts all traffic or TCP ports from some sources, with no further
+/// condition. An example is `ip saddr { 10.0.0.0/24, 10.1.0.0/24 } tcp dport 9419-9422 accept`.
+fn parse_foreign(rule: &str) -> Option<Vec<AllowRule>> {
+    let mut sources = None;
+    let mut traffic = vec![Traffic::All];
     let mut rest = rule.split(" comment ").next()?;
     while rest != "accept" {
         let (selector, after) = rest.split_at(rest.match_indices(' ').nth(1)?.0);
@@ -93,14 +102,17 @@ fn nft_rule_sources(rule: &str, port: Option<u16>) -> Option<&str> {
             .strip_prefix("{ ")
             .map_or_else(|| after.split_once(' '), |set| set.split_once(" } "))?;
         match selector {
-            "ip saddr" => from = Some(value),
-            "tcp dport" if port.is_some_and(|port| is_port_in_list(port, value)) => {}
+            "ip saddr" => sources = Some(value),
+            "tcp dport" => traffic = parse_port_list(value),
             "ct state" if value == "new" => {}
             _ => return None,
         }
         rest = after;
     }
-    from
+
+    let rules_of =
+        |source| traffic.iter().filter_map(move |t| AllowRule::foreign(t.clone(), source));
+    Some(sources?.split(", ").flat_map(rules_of).collect())
 }
 
 /// Returns the path and content of the file that nftables loads at boot, provided that this file

@@ -1,21 +1,55 @@
-//! The incoming traffic that a node's roles need. The entry point is [`required_openings`].
+//! The incoming traffic that a node's roles need. The main type is [`FirewallNeeds`].
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-use crate::fact::ha_agent::master_client_port;
-use crate::inventory::layout::high_availability::is_witness;
-use crate::inventory::layout::moosefs as moosefs_layout;
+use ipnet::Ipv4Net;
+
+use crate::fact::HostFacts;
+use crate::fact::port_filter::{installed_rules, parse_prefix};
 use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::inventory::ports::Service;
+use crate::step::os::port_filter::{needed_ports, wanted_rules};
 
 /// Incoming traffic that a node's firewall must allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FirewallOpening {
     /// The TCP port. `None` stands for VRRP.
     pub port: Option<u16>,
-    /// The permitted source address. `None` permits every source.
-    pub source: Option<Ipv4Addr>,
+    /// The permitted source. `None` permits every source.
+    pub source: Option<Ipv4Net>,
+}
+
+impl FirewallOpening {
+    pub fn tcp(port: u16, source: Ipv4Net) -> Self {
+        Self { port: Some(port), source: (source.prefix_len() > 0).then_some(source) }
+    }
+
+    /// Parses the form in which an opening is displayed.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (traffic, source) = match text.split_once(" from ") {
+            Some((traffic, source)) => (traffic, Some(parse_prefix(source)?)),
+            None => (text, None),
+        };
+        let port = match traffic {
+            "vrrp" => None,
+            _ => Some(traffic.strip_suffix("/tcp")?.parse().ok()?),
+        };
+        Some(Self { port, source })
+    }
+
+    /// Returns the source as firewalls print it: a single address has no prefix length.
+    pub(super) fn source_text(&self) -> Option<String> {
+        self.source.map(|source| source.to_string().trim_end_matches("/32").to_owned())
+    }
+
+    /// Returns whether this opening allows all the traffic of `other`.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        let everybody = Ipv4Net::default();
+        self.port == other.port
+            && self.source.unwrap_or(everybody).contains(&other.source.unwrap_or(everybody))
+    }
 }
 
 impl fmt::Display for FirewallOpening {
@@ -24,73 +58,82 @@ impl fmt::Display for FirewallOpening {
             Some(port) => write!(f, "{port}/tcp")?,
             None => f.write_str("vrrp")?,
         }
-        self.source.map_or(Ok(()), |from| write!(f, " from {from}"))
+        self.source_text().map_or(Ok(()), |from| write!(f, " from {from}"))
     }
 }
 
-/// Returns all incoming traffic that must reach `node`, given its roles, sorted and without
-/// duplicates.
-pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening> {
-    let mut openings = BTreeSet::new();
-    let addresses_with_role = |role: NodeRole| {
-        cluster.nodes_with_role(role).filter(|n| n.name != node.name).map(|n| Some(n.address))
-    };
-    if node.has_role(NodeRole::Master) {
-        openings.extend(
-            [moosefs_layout::port_for_chunkservers(cluster), master_client_port(cluster)]
-                .map(|port| FirewallOpening { port: Some(port), source: None }),
-        );
+/// What a node's firewall must allow, and what mfsctl may have opened in it before.
+pub(super) struct FirewallNeeds {
+    /// Sorted, and without duplicates.
+    pub required: Vec<FirewallOpening>,
+    /// The rules of ufw and firewalld do not say who has added them, so the sources in the port
+    /// filter's configuration stand for mfsctl's.
+    pub previous: Vec<FirewallOpening>,
+    /// The node's own addresses, whose traffic needs no rule.
+    pub own_addresses: Vec<Ipv4Addr>,
+    /// The addresses that must be admitted for a port for everybody to count as open.
+    pub other_nodes: Vec<Ipv4Addr>,
+}
 
-        let metalogger_port = moosefs_layout::port_for_metaloggers(cluster);
-        let downloads_metadata = |other: &&Node| {
-            other.name != node.name
-                && (other.has_role(NodeRole::Metalogger) || cluster.stores_backups(other))
-        };
-        let sources =
-            cluster.nodes.iter().filter(downloads_metadata).map(|other| Some(other.address));
-        openings
-            .extend(sources.map(|source| FirewallOpening { port: Some(metalogger_port), source }));
-        for peer in addresses_with_role(NodeRole::Master) {
-            // The web monitor has no password, so it is opened only to the peer. Any further access
-            // is the operator's decision. The HA agent answers its peer on the witness port, and a
-            // warm standby connects to the metalogger port.
-            let ports = [
-                Some(cluster.drbd.port),
-                Some(metalogger_port),
-                Some(cluster.moosefs.cgi_port),
-                Some(cluster.ha.witness_port),
-                None,
-            ];
-            openings.extend(ports.map(|port| FirewallOpening { port, source: peer }));
+impl FirewallNeeds {
+    pub fn new(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Self {
+        // In a cluster of two nodes, mfsctl's own ufw rule for VRRP, which admits all traffic from
+        // the peer, would otherwise make every port count as open.
+        let is_other = |other: &&Node| other.name != node.name || cluster.nodes.len() < 3;
+        Self {
+            required: required_openings(cluster, node, facts),
+            previous: previous_openings(cluster, node, facts),
+            own_addresses: cluster.source_addresses(node).collect(),
+            other_nodes: cluster.nodes.iter().filter(is_other).map(|node| node.address).collect(),
         }
     }
 
-    openings.extend(
-        node.chunkservers()
-            .map(|server| FirewallOpening { port: Some(server.port()), source: None }),
-    );
-
-    if is_witness(cluster, node) {
-        openings.extend(
-            addresses_with_role(NodeRole::Master)
-                .map(|from| FirewallOpening { port: Some(cluster.ha.witness_port), source: from }),
-        );
-    }
-
-    if cluster.runs_jobs(node) {
-        // The masters read the results of all jobs, and the other nodes ask the masters whether
-        // expiry is paused.
-        let connects = |other: &&Node| {
-            other.has_role(NodeRole::Master)
-                || (node.has_role(NodeRole::Master) && cluster.runs_jobs(other))
+    /// Returns whether mfsctl may have added a rule for exactly `opening`. A port that was open to
+    /// everybody needed no narrower rule, so such a rule is the administrator's.
+    pub fn may_have_opened(&self, opening: &FirewallOpening) -> bool {
+        let accounts_for = |previous: &FirewallOpening| {
+            previous == opening || (previous.source.is_some() && previous.includes(opening))
         };
-        let sources = cluster.nodes.iter().filter(|other| other.name != node.name).filter(connects);
-        openings.extend(sources.map(|other| FirewallOpening {
-            port: Some(cluster.jobs_port()),
-            source: Some(other.address),
-        }));
+        self.previous.iter().any(accounts_for)
     }
-    openings.into_iter().collect()
+}
+
+/// Returns all incoming traffic that must reach `node`.
+fn required_openings(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<FirewallOpening> {
+    let needed = needed_ports(cluster, node, facts);
+    let filtered = wanted_rules(cluster, node, facts);
+    let ports = (needed.iter().map(|port| (port.number, &port.sources)))
+        .chain(filtered.iter().map(|rule| (rule.port, &rule.sources)));
+
+    let mut openings = BTreeSet::new();
+    for (port, sources) in ports {
+        openings.extend(sources.iter().map(|source| FirewallOpening::tcp(port, *source)));
+    }
+    if node.has_role(NodeRole::Master) {
+        let source = Some(cluster.peer(node).address.into());
+        openings.insert(FirewallOpening { port: None, source });
+    }
+
+    let is_from_node_itself = |opening: &FirewallOpening| {
+        cluster.source_addresses(node).any(|own| opening.source == Some(own.into()))
+    };
+    openings.into_iter().filter(|opening| !is_from_node_itself(opening)).collect()
+}
+
+/// Returns the openings for the sources of the installed port filter. A node without one may come
+/// from a release that opened the ports for clients and chunkservers to everybody.
+fn previous_openings(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<FirewallOpening> {
+    let Some(rules) = installed_rules(facts) else {
+        let was_public = [Service::Clients, Service::Chunkservers, Service::Chunks];
+        return needed_ports(cluster, node, facts)
+            .iter()
+            .filter(|port| was_public.contains(&port.service))
+            .map(|port| FirewallOpening { port: Some(port.number), source: None })
+            .collect();
+    };
+
+    let pairs = rules.iter().flat_map(|rule| rule.sources.iter().map(|from| (rule.port, *from)));
+    pairs.map(|(port, source)| FirewallOpening::tcp(port, source)).collect()
 }
 
 /// Formats openings as a comma-separated list for messages.

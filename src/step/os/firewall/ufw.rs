@@ -1,41 +1,25 @@
-//! Reads and formats the rules of ufw.
+//! Reads and changes the rules of ufw.
 
-use std::net::Ipv4Addr;
-
-use super::matching::{is_port_in_list, sources_cover_opening};
-use super::opening::FirewallOpening;
+use super::matching::{AllowRule, RuleChanges, Traffic, parse_port_list};
+use super::opening::{FirewallNeeds, FirewallOpening};
 use crate::step::HostAction;
 
-/// Returns the action that deletes the ufw rule for `opening`.
-pub(in crate::step) fn ufw_delete_action(opening: &FirewallOpening) -> HostAction {
-    HostAction::run(
-        format!("close in ufw: {opening}"),
-        format!("ufw delete {}", format_ufw_rule(opening)).split(' '),
-    )
-}
+/// Returns the actions that add the missing rules, and then delete the outdated ones.
+pub(super) fn ufw_actions(changes: &RuleChanges) -> Vec<HostAction> {
+    let action = |verb: &str, command: &str, opening: &FirewallOpening| {
+        let command = format!("{command} {}", format_ufw_rule(opening));
+        HostAction::run(format!("{verb} in ufw: {opening}"), command.split(' '))
+    };
 
-/// Returns whether ufw has a rule for exactly the port and source of `opening`. Always false for
-/// VRRP, because a rule that admits all traffic from another node may be the administrator's.
-pub(in crate::step) fn ufw_has_mfsctl_rule(lines: &[String], opening: &FirewallOpening) -> bool {
-    let Some(port) = opening.port else { return false };
-    let source = opening.source.map_or_else(|| "Anywhere".to_owned(), |from| from.to_string());
-    parse_ufw_allow_rules(lines).any(|(to, from)| to == format!("{port}/tcp") && from == source)
-}
-
-/// Returns the destination and source of each `TO  ALLOW  FROM` line of `ufw status`.
-fn parse_ufw_allow_rules(lines: &[String]) -> impl Iterator<Item = (&str, &str)> {
-    lines.iter().filter_map(|line| {
-        match line.split_whitespace().filter(|w| *w != "IN").collect::<Vec<_>>()[..] {
-            [to, "ALLOW", from, ..] => Some((to, from)),
-            _ => None,
-        }
-    })
+    let additions = changes.missing.iter().map(|opening| action("open", "ufw", opening));
+    let deletions = changes.outdated.iter().map(|opening| action("close", "ufw delete", opening));
+    additions.chain(deletions).collect()
 }
 
 /// Formats the ufw arguments that allow `opening`. Older versions of ufw do not know VRRP, so for
 /// VRRP all traffic from the source address is allowed.
-pub(super) fn format_ufw_rule(opening: &FirewallOpening) -> String {
-    match (opening.port, opening.source) {
+fn format_ufw_rule(opening: &FirewallOpening) -> String {
+    match (opening.port, opening.source_text()) {
         (Some(port), None) => format!("allow {port}/tcp"),
         (Some(port), Some(from)) => format!("allow proto tcp from {from} to any port {port}"),
         (None, Some(from)) => format!("allow from {from}"),
@@ -43,24 +27,36 @@ pub(super) fn format_ufw_rule(opening: &FirewallOpening) -> String {
     }
 }
 
-/// Returns whether the lines of `ufw status` allow `opening`.
-pub(super) fn is_open_in_ufw(
-    other_nodes: &[Ipv4Addr],
-    lines: &[String],
-    opening: &FirewallOpening,
-) -> bool {
-    let has_port = |to: &str| match (opening.port, to.split_once('/')) {
-        (Some(port), None) => is_port_in_list(port, to),
-        (Some(port), Some((ports, "tcp"))) => is_port_in_list(port, ports),
-        _ => false,
+/// Parses the `TO  ALLOW  FROM` lines of `ufw status`.
+pub(super) fn parse_ufw_rules(needs: &FirewallNeeds, lines: &[String]) -> Vec<AllowRule> {
+    let parse_line = |line: &String| match line
+        .split_whitespace()
+        .filter(|word| *word != "IN")
+        .collect::<Vec<_>>()[..]
+    {
+        [to, "ALLOW", from, ..] => parse_ufw_rule(needs, to, from),
+        _ => Vec::new(),
     };
-    let from: Vec<&str> = parse_ufw_allow_rules(lines)
-        .filter_map(|(to, from)| (to == "Anywhere" || has_port(to)).then_some(from))
-        .collect();
+    lines.iter().flat_map(parse_line).collect()
+}
+
+/// Parses one rule. One that admits all traffic from another node never counts as mfsctl's, because
+/// it may be the administrator's.
+fn parse_ufw_rule(needs: &FirewallNeeds, to: &str, from: &str) -> Vec<AllowRule> {
+    let is_for_everybody = from == "Anywhere";
+    let displayed = if is_for_everybody { to.to_owned() } else { format!("{to} from {from}") };
+    if let Some(opening) = FirewallOpening::parse(&displayed).filter(|o| needs.may_have_opened(o)) {
+        return vec![AllowRule::own(opening)];
+    }
+
     // A source such as `10.0.0.0/24/tcp` allows all TCP traffic from that network.
-    let sources = from
-        .iter()
-        .copied()
-        .map(|from| from.strip_suffix("/tcp").filter(|_| opening.port.is_some()).unwrap_or(from));
-    from.contains(&"Anywhere") || sources_cover_opening(other_nodes, opening, sources)
+    let tcp_source = from.strip_suffix("/tcp");
+    let traffic = match to {
+        "Anywhere" if tcp_source.is_some() => vec![Traffic::Tcp(0..=u16::MAX)],
+        "Anywhere" => vec![Traffic::All],
+        _ if to.contains('/') => to.strip_suffix("/tcp").map(parse_port_list).unwrap_or_default(),
+        _ => parse_port_list(to),
+    };
+    let source = if is_for_everybody { "*" } else { tcp_source.unwrap_or(from) };
+    traffic.into_iter().filter_map(|traffic| AllowRule::foreign(traffic, source)).collect()
 }
