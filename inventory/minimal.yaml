@@ -11,9 +11,6 @@ ha:
   witness_secret: !file secrets/witness
 chunkservers:
   disks: [/mnt/mfs1]
-exports:
-  - {network: 172.16.0.0/24, path: /, options: [rw, alldirs, maproot=0]}
-  - {network: 172.16.0.0/24, path: ., options: [rw]}
 nodes:
   node1: {address: 172.16.0.41, roles: [master, metalogger]}
   node2: {address: 172.16.0.42, roles: [master, metalogger]}

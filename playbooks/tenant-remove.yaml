@@ -6,10 +6,10 @@ stages:
     on: clients
     steps: [client-unmounted, client-mounts, mount-guard]
   - id: data
-    title: The tenant's records are removed, and its data on request
-    on: first-client
+    title: The tenant's data is deleted on request
+    on: active
     after: [unmount]
-    steps: [tenant-deleted, tenant-forgotten]
+    steps: [tenant-deleted]
   - id: exports
     title: The tenant's export is removed
     on: masters
@@ -20,3 +20,8 @@ stages:
     on: active
     after: [exports]
     steps: [master-serving]
+  - id: firewall
+    title: The ports no longer admit the tenant's network
+    on: all
+    after: [serving]
+    steps: [firewall, port-filter]

@@ -15,6 +15,7 @@ pub mod doctor;
 pub mod drill;
 pub mod eattr;
 pub mod exec;
+pub mod export;
 pub mod exporter;
 pub mod failover;
 pub mod file;
@@ -109,6 +110,7 @@ pub enum CliCommand {
     BackupMeta(backup_meta::BackupMetaArgs),
     Maintenance(maintenance::MaintenanceArgs),
     Client(client::ClientArgs),
+    Export(export::ExportArgs),
     Tenant(tenant::TenantArgs),
     Trash(trash::TrashArgs),
     File(file::FileArgs),
@@ -383,6 +385,7 @@ fn dispatch_command(context: &CommandContext, command: CliCommand) -> Result<()>
         CliCommand::RotateSecrets(args) => rotate_secrets::run_rotate_secrets(context, &args),
         CliCommand::BackupMeta(args) => backup_meta::run_backup_meta(context, &args),
         CliCommand::Client(args) => client::run_client(context, &args),
+        CliCommand::Export(args) => export::run_export(context, &args),
         CliCommand::Tenant(args) => tenant::run_tenant(context, &args),
         CliCommand::Exporter(args) => exporter::run_exporter(context, &args),
         CliCommand::Exec(args) => exec::run_exec(context, &args),

@@ -1,8 +1,7 @@
 //! Pure logic for the commands that work on files in MooseFS. Start with [`path`], which parses and
-//! displays paths; [`access`] chooses an export, and [`trash`] selects deleted files.
+//! displays paths; [`trash`] selects deleted files.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
-pub mod access;
 pub mod path;
 pub mod trash;

@@ -5,6 +5,7 @@
 //! (`document`), merged and checked (`merge`, `check`), and resolved to the [`model`]. Loading does
 //! not stop at the first error: all errors are reported with their positions.
 
+mod admission;
 mod check;
 mod confusables;
 pub mod copy;
@@ -30,6 +31,7 @@ pub mod pgp;
 pub mod ports;
 mod reader;
 mod resolve;
+pub mod retired_secrets;
 pub mod rule;
 pub mod schema;
 pub mod secret;

@@ -6,6 +6,7 @@
 //! and obtains confirmation; [`outcome`] reports the result. Each of the other submodules covers
 //! one subject that several commands work on.
 
+pub mod access;
 pub mod backup;
 pub mod change;
 pub mod chunk_commit;
@@ -17,6 +18,7 @@ pub mod file_settings;
 pub mod files;
 pub mod ha_agent;
 pub mod inventory_copy;
+pub mod inventory_entry;
 pub mod inventory_file;
 pub mod job_states;
 pub mod maintenance;

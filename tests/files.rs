@@ -13,6 +13,8 @@ mod recovery;
 mod refusals;
 mod rendering;
 mod settings;
+mod snapshots;
+mod tenants;
 mod trash;
 
 /// Returns file names that a careless tool misreads: with blanks, quotes, line breaks, `|`, `%`,

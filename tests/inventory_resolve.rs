@@ -253,7 +253,7 @@ fn an_explicit_advert_interval_must_allow_an_explicit_tolerated_silence() {
 fn only_an_explicit_fence_wait_limits_the_wait_for_quorum() {
     let default = resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY)]).unwrap().ha;
     assert!(default.wait_for_quorum);
-    assert_eq!(default.fence_wait.as_secs(), 10);
+    assert_eq!(default.fence_timeout().as_secs(), 10);
 
     assert!(!resolve_with_overlay("ha: {fence_wait: 10s}").unwrap().ha.wait_for_quorum);
 }

@@ -68,9 +68,16 @@ fn inventories_resolve_to_the_same_values() {
                 .assert()
                 .success();
             let stored = dir.join(name).with_extension("json");
+
+            // These inventories do not set the key, so the wait has no limit. The releases showed
+            // 10s all the same.
+            let mut expected = read_json(&stored);
+            assert_eq!(expected["ha"]["fence_wait"], "10s");
+            expected["ha"]["fence_wait"] = "unlimited".into();
+
             assert_preserved(
                 stored.to_str().unwrap(),
-                &read_json(&stored),
+                &expected,
                 &serde_json::from_slice(&run.get_output().stdout).unwrap(),
             );
         }

@@ -9,6 +9,8 @@
 #   adapt_unit FILE LINE...      writes a drop-in with these settings for a packaged unit
 #   supersede DIRECTORY...       after the installation: makes the packages' programs and units the
 #                                only ones, also for whatever calls those in these directories
+#   restrict CONFIG...           hides the secrets in these files, and in those beside them, from
+#                                other users
 #   restart_metalogger PID [UNIT]
 #                                replaces this process, which UNIT has started
 #   restart_master PROGRAM PORT [UNIT]
@@ -117,6 +119,34 @@ supersede() {
 	systemctl daemon-reload
 }
 
+# config_value FILE KEY: prints the value of a daemon's setting.
+config_value() { sed -n "s/^[[:space:]]*$2[[:space:]]*=[[:space:]]*\([^[:space:]#]*\).*/\1/p" "$1" | tail -n 1; }
+
+# hide_secrets FILE [GROUP]: takes a file with secrets from other users, except for that group.
+hide_secrets() {
+	path_is -f "$1" || return 0
+	case $(stat -L -c %a -- "$1") in *[0-3]) return 0 ;; esac
+	grep -qiE '^[^#]*(auth_code|passw|md5pass)' -- "$1" || return 0
+	{ { [ -z "${2-}" ] || { chgrp -- "$2" "$1" && chmod g=r -- "$1"; }; } && chmod o= -- "$1"; } ||
+		fail "$1 cannot be hidden from other users"
+}
+
+restrict() {
+	# A daemon reads its files again after it has given up root.
+	for config; do
+		{ path_is -f "$config" && [ "${config##*/}" != mfsmount.cfg ]; } || continue
+		user=$(config_value "$config" WORKING_USER) group=$(config_value "$config" WORKING_GROUP)
+		[ -n "$group" ] || group=$(id -g -- "${user:-mfs}") || fail "the user of $config is unknown"
+		exports=$(config_value "$config" EXPORTS_FILENAME)
+		hide_secrets "$config" "$group"
+		case $config in *mfsmaster*) hide_secrets "${exports:-${config%/*}/mfsexports.cfg}" "$group" ;; esac
+	done
+
+	for config; do
+		for file in "${config%/*}"/mfs*.cfg*; do hide_secrets "$file"; done
+	done
+}
+
 # is_running NAME PID: succeeds if that process is an mfsNAME, and no zombie.
 is_running() { grep -qs "^[0-9]* (mfs$1) [^ZX] " "/proc/$2/stat"; }
 
@@ -176,6 +206,6 @@ restart_master() {
 word=$1
 shift
 case $word in
-pin | configure | adapt_unit | supersede | restart_metalogger | restart_master) take_lock && "$word" "$@" ;;
+pin | configure | adapt_unit | supersede | restrict | restart_metalogger | restart_master) take_lock && "$word" "$@" ;;
 *) fail "unknown command: $word" ;;
 esac

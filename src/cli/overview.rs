@@ -20,7 +20,7 @@ const COMMAND_GROUPS: &[(&str, &str)] = &[
     ),
     (
         "Clients and files",
-        "client tenant goal class quota trashtime snapshot dir eattr append-chunks sustained",
+        "client export tenant goal class quota trashtime snapshot dir eattr append-chunks sustained",
     ),
     ("Monitoring", "top exporter notify history"),
     ("More", "playbook completions version"),
@@ -68,6 +68,8 @@ const COMMAND_SYNONYMS: &[(&str, &str)] = &[
     ("client list", "clients mounts"),
     ("client mount", "mount"),
     ("client umount", "umount unmount"),
+    ("export list", "exports"),
+    ("export add", "admit allow"),
     ("tenant add", "share tenants"),
     ("goal set", "copies replicas replication"),
     ("class list", "classes labels sclass"),

@@ -11,7 +11,6 @@ use serde_json::json;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::report::{self, format};
 use crate::workflow::files::{self, error_with_path, json_with_paths};
@@ -41,7 +40,7 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
     let target = files::parse_path(&args.target)?;
     let sources = files::parse_paths(&args.sources)?;
     let cluster = context.load_cluster()?;
-    let grown = files::change_in_session(context, &cluster, RequiredAccess::Write, |files| {
+    let grown = files::change_in_session(context, &cluster, |files| {
         let entries = files::lookup_paths(files, &sources)?;
         if let Some((path, _)) = sources.iter().zip(&entries).find(|(_, e)| !e.attr.is_file()) {
             return Err(
@@ -84,9 +83,9 @@ pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> R
                     .map_err(|e| error_with_resume_hint(&target, &sources, 0, 0, e))?;
 
                 let grown = files.lookup_path(&target).and_then(|grown| {
-                    files
-                        .set_eattrs(grown.inode, SNAPSHOT_EATTR, SetMode::Lower, false)
-                        .map(|_| grown)
+                    files.make_copy_writable(&grown)?;
+                    files.set_eattrs(grown.inode, SNAPSHOT_EATTR, SetMode::Lower, false)?;
+                    Ok(grown)
                 });
                 (
                     grown.map_err(|e| {

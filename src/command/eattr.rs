@@ -1,11 +1,10 @@
 //! `mfsctl eattr`: shows and changes MooseFS's extra attributes of files and directories. The entry
 //! point is [`run_eattr`].
 
-use moosefs::protocol::files::{EATTR_NAMES, PROTECTION_EATTRS, SetMode};
+use moosefs::protocol::files::{EATTR_NAMES, SetMode};
 
 use crate::context::CommandContext;
 use crate::error::{Error, Result, quote_if_needed};
-use crate::files::access::RequiredAccess;
 use crate::workflow::file_settings::{self, PathTargetArgs};
 
 /// Show or set extra attributes of files and directories
@@ -105,9 +104,7 @@ fn change_eattrs(context: &CommandContext, args: &EattrChangeArgs, mode: SetMode
         };
         bits |= 1 << bit.ok_or_else(unknown)?;
     }
-    let access =
-        if bits & PROTECTION_EATTRS == 0 { RequiredAccess::Write } else { RequiredAccess::Admin };
-    file_settings::change_settings(context, &args.targets, access, |files, inode, recursive| {
+    file_settings::change_settings(context, &args.targets, |files, inode, recursive| {
         files.set_eattrs(inode, bits, mode, recursive)
     })
 }

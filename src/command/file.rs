@@ -23,7 +23,6 @@ use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::report::{self, table};
 use crate::workflow::files::{self, error_with_path};
@@ -114,7 +113,7 @@ pub fn run_dir(context: &CommandContext, args: &DirArgs) -> Result<()> {
     let DirCommand::Info { paths } = &args.command;
     let paths = files::parse_paths(paths)?;
     let cluster = context.load_cluster()?;
-    let totals = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+    let totals = files::read_in_session(context, &cluster, |files| {
         let entries = files::lookup_paths(files, &paths)?;
         let stats = paths
             .iter()
@@ -145,7 +144,7 @@ pub fn run_dir(context: &CommandContext, args: &DirArgs) -> Result<()> {
 fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()> {
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
-    let file_infos = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+    let file_infos = files::read_in_session(context, &cluster, |files| {
         let entries = files::lookup_paths(files, &paths)?;
         if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_file()) {
             return Err(Error::input(format!("{}: not a file", path::display_path(path)))

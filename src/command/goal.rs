@@ -15,7 +15,6 @@ use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::health::copy_loss::{self, CopyLoss};
 use crate::health::preflight::classes;
@@ -253,7 +252,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let GoalSurvey { request, master_report, sums, current_classes, changes } =
-        files::with_operation_session(&mut operation, RequiredAccess::Write, |files| {
+        files::with_operation_session(&mut operation, |files| {
             survey_goal_change(files, args, &paths)
         })?;
 
@@ -286,14 +285,15 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
         return Ok(());
     }
 
-    let access = if request.class_to_create.is_some() {
-        RequiredAccess::Admin
-    } else {
-        RequiredAccess::Write
-    };
     let recursive = args.targets.recursive;
-    file_settings::apply_to_paths(&mut operation, access, &paths, |files, entry| {
-        let result = files.set_policy(entry.inode, &request.policy, recursive);
+    file_settings::apply_to_paths(&mut operation, &paths, |files, path, entry| {
+        let set_policy = |files: &mut FileSystemSession| {
+            files.change_including_snapshots(path, entry, recursive, &|files, inode, recursive| {
+                files.set_policy(inode, &request.policy, recursive)
+            })
+        };
+
+        let result = set_policy(files);
         let Some(class) = request
             .class_to_create
             .as_ref()
@@ -307,7 +307,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
             class.name,
             format_count(copies, "replica")
         ));
-        files.set_policy(entry.inode, &request.policy, recursive)
+        set_policy(files)
     })?;
 
     if args.wait {
@@ -350,7 +350,6 @@ fn survey_goal_change(
     let master_report = files.query_master_report()?;
     let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
     let request = resolve_goal(&args.goal, master_report.version, classes)?;
-    files.ensure_policy_permitted(&request.policy)?;
 
     let mut sums = DirStats::default();
     let mut current_classes = Vec::new();
@@ -447,9 +446,8 @@ fn format_space_forecast(extra_bytes: u64, total: u64, free: u64) -> String {
 /// are enough chunkservers for each.
 fn run_class_list(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
-    let master_report = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
-        Ok(files.query_master_report()?)
-    })?;
+    let master_report =
+        files::read_in_session(context, &cluster, |files| Ok(files.query_master_report()?))?;
     let classes = master_report.optional_stats.classes.unwrap_or_default();
     if context.is_json() {
         report::print_json(&json!({ "cluster": cluster.name, "classes": classes }));

@@ -4,6 +4,7 @@
 mod failover_test;
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use self::failover_test::FailoverTest;
 use crate::context::CommandContext;
@@ -20,6 +21,7 @@ use crate::step::ha_agent::installation;
 use crate::step::moosefs::exports;
 use crate::step::storage::drbd;
 use crate::step::{ClusterState, RunOptions, facts_of};
+use crate::workflow::access::{AccessConsent, ensure_nobody_is_locked_out};
 use crate::workflow::change::{self, secret_replacement_warning};
 use crate::workflow::chunk_commit::ChunkserverRestarts;
 use crate::workflow::commit_speed::{measure_commit_speed, preview_commit_speed};
@@ -48,6 +50,10 @@ use crate::workflow::witnesses::wait_until_no_witness_abstains;
 /// metadata to a new machine or disk if the lost one had newer metadata, and asks
 /// if it cannot tell. If a newer mfsctl provisioned the cluster, this version
 /// refuses to run: use the newer one.
+///
+/// It refuses to cut off a connected mount, chunkserver or metalogger, unless
+/// --disconnect names it. Exports that admit fewer machines than before need
+/// --accept narrower-exports, because a client that is not mounted leaves no trace.
 ///
 /// Before the masters get a virtual IP, mfsctl probes that address with ARP and
 /// refuses it if another host answers, unless you add --accept virtual-ip.
@@ -103,10 +109,13 @@ pub struct ProvisionArgs {
     #[arg(long)]
     pub accept_older: bool,
     /// A preflight check that may fail: storage-classes (changed labels reduce replicas),
-    /// virtual-ip (for proxy ARP), or a requirement from the preflight report, such as packages
-    /// (may be repeated)
+    /// virtual-ip (for proxy ARP), narrower-exports, or a requirement from the preflight report,
+    /// such as packages (may be repeated)
     #[arg(long, value_name = "CHECK")]
     pub accept: Vec<String>,
+    /// Cut this machine off, although it is connected (may be repeated)
+    #[arg(long, value_name = "ADDRESS")]
+    pub disconnect: Vec<Ipv4Addr>,
     /// Use this master's metadata, even if the lost master's was newer
     #[arg(long, alias = "accept-loss", value_name = "NODE")]
     pub use_metadata_of: Option<String>,
@@ -151,6 +160,7 @@ struct Evaluation {
     requirements: RequirementReport,
     version_check: Result<()>,
     copy_loss_check: Result<()>,
+    access_check: Result<()>,
     resync_source_check: Result<Option<UnverifiedResyncSource>>,
 }
 
@@ -228,8 +238,22 @@ fn evaluate(
         change::ensure_no_downgrade(operation, state, &[plan])
     };
     let copy_loss_check = ensure_no_copy_loss(operation, state, &[plan], &accepted);
+    let consent = AccessConsent {
+        narrows_exports: accepted.contains(&CheckName::NarrowerExports),
+        removed: Vec::new(),
+        disconnected: args.disconnect.clone(),
+    };
+    let cluster = operation.cluster;
+    let access_check = ensure_nobody_is_locked_out(operation, cluster, state, &[plan], &consent);
     let resync_source_check = resync_source::check_resync_source(operation, state, plan);
-    Ok(Evaluation { accepted, requirements, version_check, copy_loss_check, resync_source_check })
+    Ok(Evaluation {
+        accepted,
+        requirements,
+        version_check,
+        copy_loss_check,
+        access_check,
+        resync_source_check,
+    })
 }
 
 /// Refuses an unsafe plan, asks for confirmation, and applies the plan until the hosts converge.
@@ -244,6 +268,7 @@ fn act<'a>(
     let requirements = evaluation.requirements;
     evaluation.version_check?;
     evaluation.copy_loss_check?;
+    evaluation.access_check?;
     change::ensure_no_blocking_refusal(operation, &job.plan)?;
     requirements.ensure_met()?;
     ensure_unassigned_vip_is_free(operation, &job.state, &job.plan, &evaluation.accepted)?;
@@ -357,6 +382,7 @@ fn report_dry_run(
     requirements.ensure_packages_offered(&evaluation.accepted)?;
     evaluation.version_check?;
     evaluation.copy_loss_check?;
+    evaluation.access_check?;
     evaluation.resync_source_check.map(drop)
 }
 
@@ -405,7 +431,8 @@ fn parse_scope(cluster: &Cluster, args: &ProvisionArgs) -> Result<PlanScope> {
 
 /// Returns the checks that `--accept` names.
 fn parse_accepted_checks(args: &ProvisionArgs) -> Result<Vec<CheckName>> {
-    let mut skippable = vec![STORAGE_CLASSES_CHECK, CheckName::VirtualIp];
+    let mut skippable =
+        vec![STORAGE_CLASSES_CHECK, CheckName::VirtualIp, CheckName::NarrowerExports];
     skippable.extend(BLOCKING_CHECKS);
     change::parse_accepted_checks(&args.accept, &skippable)
 }

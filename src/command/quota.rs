@@ -13,7 +13,6 @@ use serde_json::json;
 use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::inventory::model::Cluster;
 use crate::inventory::value::duration::{DurationRule, LONG_TERM};
@@ -134,7 +133,7 @@ pub fn run_quota(context: &CommandContext, args: &QuotaArgs) -> Result<()> {
 fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()> {
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
-    let quotas = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+    let quotas = files::read_in_session(context, &cluster, |files| {
         if paths.is_empty() {
             let all = files.query_master_report()?.optional_stats.quotas.unwrap_or_default();
             let places = files.resolve_paths(&all.iter().map(|q| q.inode).collect::<Vec<_>>())?;
@@ -256,7 +255,7 @@ fn change_quotas(
 ) -> Result<Vec<(Vec<u8>, QuotaState)>> {
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
-    let quotas = files::change_in_session(context, &cluster, RequiredAccess::Admin, |files| {
+    let quotas = files::change_in_session(context, &cluster, |files| {
         run_for_each_directory(files, &paths, request)
     })?;
     print_quotas(context, &cluster.name, &quotas);

@@ -2,6 +2,7 @@
 //! `provision`. The entry point is [`run_rotate_secrets`].
 
 mod draft;
+mod record;
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ use crate::playbook::plan::PlanScope;
 use crate::plural::format_count;
 use crate::report;
 use crate::step::{ClusterState, RunOptions, facts_of};
+use crate::workflow::access::ensure_exports_stay_as_wide;
 use crate::workflow::inventory_copy::store_edited_inventory_copy;
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
@@ -37,7 +39,8 @@ const MAX_LISTED_MOUNTS: usize = 8;
 /// keeps the old password, which stays valid, until it can be mounted again. Mounts
 /// that are not in the inventory get input/output errors; they are listed first.
 ///
-/// If the rotation is interrupted, `mfsctl provision` finishes it.
+/// If the rotation is interrupted, `mfsctl provision` finishes it. The masters record
+/// digests of the old secrets, so that no outdated inventory can bring them back.
 ///
 /// Exit status: 0 done, 1 failed, 2 wrong inventory or flags, 3 refused and nothing
 /// changed, 4 some hosts are not done, 5 another operator is at work, 130 interrupted.
@@ -82,23 +85,32 @@ impl SecretGroup {
     fn provision_stages(self) -> &'static [&'static str] {
         match self {
             Self::Auth => &["master-config", "serving", "chunkservers", "auth-code", "joined"],
-            Self::Drbd => &["drbd", "replication"],
+            // mfsctl's own exports derive their passwords from these two secrets.
+            Self::Drbd => &["drbd", "replication", "master-config", "serving", "jobs"],
+            Self::Witnesses => &[
+                "master-config",
+                "witnesses",
+                "takeover",
+                "election",
+                "serving",
+                "standby",
+                "jobs",
+            ],
             Self::Keepalived => &["takeover", "election", "serving", "standby"],
-            Self::Witnesses => &["witnesses", "takeover", "election", "serving", "standby"],
-            Self::Exports | Self::Tenants => &["master-config", "serving", "clients", "jobs"],
+            Self::Exports | Self::Tenants => &["master-config", "serving", "clients"],
         }
     }
 
     /// Returns the nodes that need these secrets in addition to the masters.
     fn affected_nodes(self, cluster: &Cluster) -> BTreeSet<String> {
+        let copying = cluster.nodes.iter().filter(|node| cluster.copies_snapshots(node));
+        let copying = copying.map(|node| node.name.clone());
         match self {
             Self::Auth => cluster.names_with_role(NodeRole::Chunkserver),
-            Self::Witnesses => cluster.ha.witnesses.iter().cloned().collect(),
-            Self::Exports | Self::Tenants => {
-                let mounting = cluster.nodes.iter().filter(|n| cluster.needs_client_package(n));
-                mounting.map(|node| node.name.clone()).collect()
-            }
-            Self::Drbd | Self::Keepalived => BTreeSet::new(),
+            Self::Drbd => copying.collect(),
+            Self::Witnesses => copying.chain(cluster.ha.witnesses.iter().cloned()).collect(),
+            Self::Exports | Self::Tenants => cluster.names_with_role(NodeRole::Client),
+            Self::Keepalived => BTreeSet::new(),
         }
     }
 }
@@ -136,6 +148,7 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     change::ensure_no_downgrade(&operation, &job.state, &[&job.plan])?;
     change::ensure_no_blocking_refusal(&operation, &job.plan)?;
     ensure_changed_vip_is_free(&mut operation, &job.state, &[&job.plan])?;
+    ensure_exports_stay_as_wide(cluster, &job.state, &[&job.plan])?;
     report::print_message(&draft.format_changes());
     if !unknown_mounts.is_empty() {
         let more = if unknown_mounts.len() > MAX_LISTED_MOUNTS {
@@ -162,6 +175,7 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     );
     change::confirm_plan(&mut operation, &job.plan, false, args.change.yes, &question)?;
     draft.write_files()?;
+    record::record_rotation(&mut operation, &draft.old_cluster, &job.state);
 
     let results = operation.converge(job)?;
     // Replace the usual hint to run the command again, which would generate yet another set of

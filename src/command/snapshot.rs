@@ -1,18 +1,17 @@
-//! `mfsctl snapshot`: creates, lists and removes MooseFS snapshots, which are copies that share
-//! their chunks with the original until either changes. The entry point is [`run_snapshot`].
+//! `mfsctl snapshot`: creates, lists, renames and removes MooseFS snapshots, which are copies that
+//! share their chunks with the original until either changes. The entry point is [`run_snapshot`].
 
 use std::ffi::OsString;
 
 use moosefs::protocol::files::{
     DirectoryEntry, FileSystemSession, FilesError, Inode, MAX_NAME_LENGTH, MasterStatus,
-    PROTECTION_EATTRS, SNAPSHOT_EATTR,
+    PROTECTION_EATTRS, SNAPSHOT_DIRECTORY, SNAPSHOT_EATTR,
 };
 use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::plural::format_count;
 use crate::report::{self, format, table};
@@ -21,7 +20,7 @@ use crate::workflow::operation::Operation;
 
 /// Name of the default directory for snapshots. It is next to the original, and hidden from most
 /// programs.
-const DEFAULT_SNAPSHOT_DIR: &[u8] = b".snapshots";
+const DEFAULT_SNAPSHOT_DIR: &[u8] = SNAPSHOT_DIRECTORY.as_bytes();
 /// Format of the creation time at the end of a snapshot's name, in the operator's local time.
 const TIMESTAMP_SUFFIX_FORMAT: &str = "-%Y-%m-%d-%H%M%S";
 
@@ -45,6 +44,9 @@ enum SnapshotCommand {
     /// The master creates the snapshot in one step. Processes that are writing at that
     /// moment may have written only a part of their data: stop a database first, or
     /// make it flush. Existing files are never replaced.
+    ///
+    /// A snapshot in .snapshots is read-only, also for its owner and for root. Anywhere
+    /// else, it is a working copy that can be changed.
     ///
     /// A snapshot counts towards the quotas of its parent directories like any copy,
     /// and each of its files uses memory in the master. With more than ten million
@@ -82,10 +84,26 @@ enum SnapshotCommand {
         #[arg(value_name = "DIR")]
         folders: Vec<OsString>,
     },
+    /// Give a snapshot another name in its directory
+    ///
+    /// A scheduled snapshot with another name no longer expires. It stays read-only.
+    ///
+    /// Exit status: 0 renamed, 1 failed, 2 wrong path or name, 3 refused and nothing
+    /// changed.
+    ///
+    /// Examples:
+    ///   mfsctl snapshot rename /.snapshots/db-auto-2026-11-24-192000Z db-before-the-attack
+    #[command(verbatim_doc_comment)]
+    Rename {
+        /// Snapshot
+        path: OsString,
+        /// New name, without a directory
+        name: OsString,
+    },
     /// Remove snapshots with everything in them
     ///
     /// Refused for a directory that is not a snapshot, and for a snapshot that contains
-    /// other files, or protected ones. Asks for confirmation. The files of a snapshot
+    /// other files, or undeletable ones. Asks for confirmation. The files of a snapshot
     /// bypass the trash.
     ///
     /// The master removes each snapshot in one step. With more than ten million files,
@@ -113,6 +131,7 @@ pub fn run_snapshot(context: &CommandContext, args: &SnapshotArgs) -> Result<()>
     match &args.command {
         SnapshotCommand::Create { path, to } => run_snapshot_create(context, path, to.as_ref()),
         SnapshotCommand::List { folders } => run_snapshot_list(context, folders),
+        SnapshotCommand::Rename { path, name } => run_snapshot_rename(context, path, name),
         SnapshotCommand::Remove { paths, yes } => run_snapshot_remove(context, paths, *yes),
     }
 }
@@ -144,50 +163,48 @@ fn run_snapshot_create(
     };
 
     let cluster = context.load_cluster()?;
-    let (target, quota_dirs) =
-        files::change_in_session(context, &cluster, RequiredAccess::Write, |files| {
-            let source_entry = files::lookup_paths(files, std::slice::from_ref(&source))?.remove(0);
-            let target_dir_entry = match files.lookup_path(&target_dir) {
-                Err(FilesError::Status(MasterStatus::ENOENT)) if to.is_none() => {
-                    let parent =
-                        files.lookup_path(directory).map_err(|e| error_with_path(directory, e))?;
-                    files
-                        .create_directory(parent.inode, DEFAULT_SNAPSHOT_DIR, parent.attr)
-                        .map_err(|e| error_with_path(&target_dir, e))?
-                }
-                found => found.map_err(|e| error_with_path(&target_dir, e))?,
+    let (target, quota_dirs) = files::change_in_session(context, &cluster, |files| {
+        let source_entry = files::lookup_paths(files, std::slice::from_ref(&source))?.remove(0);
+        let (target_inode, is_protected) = open_target_directory(files, &target_dir)?;
+
+        let mut target = target_dir.clone();
+        let mut created = Err(FilesError::Status(MasterStatus::EEXIST));
+        for name in &names {
+            target = path::join_path(&target_dir, name);
+            created = if is_protected {
+                files.create_protected_snapshot(source_entry.inode, target_inode, name, false)
+            } else {
+                files.create_snapshot(source_entry.inode, target_inode, name)
             };
-
-            let mut target = target_dir.clone();
-            let mut created = Err(FilesError::Status(MasterStatus::EEXIST));
-            for name in &names {
-                target = path::join_path(&target_dir, name);
-                created = files.create_snapshot(source_entry.inode, target_dir_entry.inode, name);
-                if !created
-                    .as_ref()
-                    .is_err_and(|error| error.status() == Some(MasterStatus::EEXIST))
-                {
-                    break;
-                }
+            if !created.as_ref().is_err_and(|error| error.status() == Some(MasterStatus::EEXIST)) {
+                break;
             }
+        }
 
-            created.map_err(|error| match error.status() {
-                Some(MasterStatus::EEXIST) => Error::new(
-                    ErrorKind::Refused,
-                    format!("{} exists already", path::display_path(&target)),
-                )
-                .nothing_changed(),
-                Some(MasterStatus::EINVAL) => Error::input(format!(
-                    "{} is inside the directory that is copied",
-                    path::display_path(&target)
-                )),
-                _ => error_with_path(&target, error),
-            })?;
-
-            // The snapshot already exists, so a failure of this query is ignored.
-            let quota_dirs = find_ancestors_with_quota(files, &target).unwrap_or_default();
-            Ok((target, quota_dirs))
+        created.map_err(|error| match error.status() {
+            Some(MasterStatus::EEXIST) => exists_already_error(&target),
+            Some(MasterStatus::EINVAL) => Error::input(format!(
+                "{} is inside the directory that is copied",
+                path::display_path(&target)
+            )),
+            _ => error_with_path(&target, error),
         })?;
+
+        if !is_protected {
+            let copy = files.lookup_path(&target);
+            copy.and_then(|copy| files.make_copy_writable(&copy)).map_err(|error| {
+                error_with_path(&target, error).with_kind(ErrorKind::Incomplete).hint(format!(
+                    "the copy exists: `mfsctl eattr delete immutable {} --recursive` makes it \
+                     writable",
+                    path::quote_path(&target)
+                ))
+            })?;
+        }
+
+        // The snapshot already exists, so a failure of this query is ignored.
+        let quota_dirs = find_ancestors_with_quota(files, &target).unwrap_or_default();
+        Ok((target, quota_dirs))
+    })?;
 
     if context.is_json() {
         report::print_json(&json_with_paths(
@@ -206,6 +223,31 @@ fn run_snapshot_create(
         ));
     }
     Ok(())
+}
+
+/// Returns the directory for a new snapshot, and whether it is a `.snapshots`, which protects it.
+/// Only such a directory is created if it is missing.
+fn open_target_directory(files: &mut FileSystemSession, directory: &[u8]) -> Result<(Inode, bool)> {
+    let with_path = |error| error_with_path(directory, error);
+    let is_nested = directory.ends_with(format!("/{SNAPSHOT_DIRECTORY}").repeat(2).as_bytes());
+    if is_nested || files.is_in_protected_snapshot(directory).map_err(with_path)? {
+        let message =
+            format!("{} would be among read-only snapshots", path::display_path(directory));
+        return Err(Error::refused(message).hint("name another place with --to PATH"));
+    }
+
+    match path::split_parent(directory) {
+        Some((parent, DEFAULT_SNAPSHOT_DIR)) => {
+            let parent = files.lookup_path(parent).map_err(|e| error_with_path(parent, e))?;
+            Ok((files.open_snapshot_directory(&parent).map_err(with_path)?, true))
+        }
+        _ => Ok((files.lookup_path(directory).map_err(with_path)?.inode, false)),
+    }
+}
+
+fn exists_already_error(path: &[u8]) -> Error {
+    Error::new(ErrorKind::Refused, format!("{} exists already", path::display_path(path)))
+        .nothing_changed()
 }
 
 /// Returns the timestamped names to try, in order, for a snapshot of `name` that is made at `now`.
@@ -253,7 +295,7 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
     };
     let cluster = context.load_cluster()?;
     let now = jiff::ZonedDateTime::now();
-    let mut snapshots = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+    let mut snapshots = files::read_in_session(context, &cluster, |files| {
         let entries = files::lookup_paths(files, &directories)?;
         let mut current_level: Vec<(Vec<u8>, Inode)> =
             directories.iter().cloned().zip(entries.iter().map(|e| e.inode)).collect();
@@ -372,6 +414,61 @@ fn list_subdirectories_and_snapshots(
     Ok(found)
 }
 
+/// Runs `mfsctl snapshot rename`: gives a snapshot another name in its directory.
+fn run_snapshot_rename(
+    context: &CommandContext,
+    path_arg: &OsString,
+    name: &OsString,
+) -> Result<()> {
+    let old = files::parse_path(path_arg)?;
+    let (directory, _) =
+        path::split_parent(&old).ok_or_else(|| Error::input("/: not a snapshot"))?;
+    let name = name.as_encoded_bytes();
+    let new = path::join_path(directory, name);
+
+    let cluster = context.load_cluster()?;
+    files::change_in_session(context, &cluster, |files| {
+        let entry = files::lookup_paths(files, std::slice::from_ref(&old))?.remove(0);
+        let is_marked = files.query_eattrs_of_each(&[entry.inode])?[0] & SNAPSHOT_EATTR != 0;
+        if !is_marked && !files.is_in_protected_snapshot(&old)? {
+            return Err(not_a_snapshot_error(&old));
+        }
+
+        files.rename_snapshot(&old, name).map_err(|error| match error {
+            FilesError::Status(MasterStatus::EEXIST) => exists_already_error(&new),
+            FilesError::InvalidName(_) => {
+                Error::input(error.to_string()).hint("write the new name without a directory")
+            }
+            _ => error_with_path(&old, error),
+        })
+    })?;
+
+    if context.is_json() {
+        report::print_json(&json_with_paths(&[("path", &old), ("snapshot", &new)], json!({})));
+    } else {
+        report::print_message(&format!("renamed to {}", path::display_path(&new)));
+    }
+    Ok(())
+}
+
+fn not_a_snapshot_error(path: &[u8]) -> Error {
+    Error::new(ErrorKind::Refused, format!("{} is not a snapshot", path::display_path(path)))
+        .nothing_changed()
+}
+
+/// Brings back those of the snapshots at `paths` that an interrupted removal has hidden.
+fn recover_hidden_snapshots(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<()> {
+    for path in paths {
+        let Some((directory, _)) = path::split_parent(path) else { continue };
+        let is_default_place =
+            matches!(path::split_parent(directory), Some((_, DEFAULT_SNAPSHOT_DIR)));
+        if is_default_place && files.lookup_path(path).is_err() {
+            files.finish_snapshot_changes(directory).map_err(|e| error_with_path(directory, e))?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the refusal to remove a snapshot in which something was added or changed.
 fn modified_snapshot_error(path: &[u8]) -> Error {
     let message = format!(
@@ -409,18 +506,15 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let count = files::with_operation_session(&mut operation, RequiredAccess::Delete, |files| {
+    let count = files::with_operation_session(&mut operation, |files| {
+        recover_hidden_snapshots(files, &paths)?;
         let entries = files::lookup_paths(files, &paths)?;
         let inodes: Vec<Inode> = entries.iter().map(|e| e.inode).collect();
         let marks = files.query_eattrs_of_each(&inodes)?;
         if let Some((path, _)) =
             paths.iter().zip(marks).find(|(_, bits)| bits & SNAPSHOT_EATTR == 0)
         {
-            return Err(Error::new(
-                ErrorKind::Refused,
-                format!("{} is not a snapshot", path::display_path(path)),
-            )
-            .nothing_changed());
+            return Err(not_a_snapshot_error(path));
         }
 
         for (path, entry) in paths.iter().zip(&entries) {
@@ -442,7 +536,7 @@ fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bo
     files::confirm_file_change(&mut operation, yes, &prompt)?;
 
     let mut removed = 0;
-    let result = files::with_operation_session(&mut operation, RequiredAccess::Delete, |files| {
+    let result = files::with_operation_session(&mut operation, |files| {
         for path in &paths {
             remove_single_snapshot(files, path)?;
             removed += 1;
@@ -478,7 +572,7 @@ fn remove_single_snapshot(files: &mut FileSystemSession, path: &[u8]) -> Result<
     let parent = files.lookup_path(parent_path).map_err(|e| error_with_path(parent_path, e))?;
     let entry = files.lookup_child(parent.inode, name).map_err(|e| error_with_path(path, e))?;
     ensure_snapshot_unmodified(files, path, &entry)?;
-    match files.remove_snapshot(parent.inode, name) {
+    match files.remove_snapshot(path) {
         Err(FilesError::Status(MasterStatus::EPERM)) => {
             let content_eattrs: Vec<u8> =
                 files.query_eattrs(entry.inode, true)?.iter().map(|found| found.value).collect();

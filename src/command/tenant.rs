@@ -13,7 +13,7 @@ use crate::health::tenants::{self, TenantStatus};
 use crate::health::{MasterQueryResult, clients};
 use crate::inventory::model::{Cluster, NodeRole, Tenant};
 use crate::report::{self, table};
-use crate::workflow::observe;
+use crate::workflow::{access, observe};
 
 /// Manage tenants: directories with an export, password and mounts
 ///
@@ -32,8 +32,7 @@ pub struct TenantArgs {
 enum TenantCommand {
     /// Show the tenants of the inventory: directory, settings, export, mounts
     ///
-    /// Changes nothing. Directories and their settings are read through a mount of / on
-    /// the first client; without such a mount they are not known.
+    /// Changes nothing.
     ///
     /// Exit status: 0 no problem found, 1 something is wrong or unknown, 2 wrong
     /// inventory.
@@ -93,9 +92,7 @@ fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult)
             ));
     }
 
-    let unknown = names_where(&|t| {
-        t.has_unknown_mount() || matches!(master, MasterQueryResult::Silent { .. })
-    });
+    let unknown = names_where(&|t| t.has_unknown_mount() || t.directory_exists.is_none());
     if unknown.is_empty() {
         return Ok(());
     }
@@ -109,13 +106,14 @@ fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult)
 }
 
 /// Returns the nodes that a change of `tenant` involves: the masters, the tenant's clients, and the
-/// first client, which creates directories.
+/// chunkservers if its export names a network, which their ports must admit.
 fn nodes_affected_by_tenant(cluster: &Cluster, tenant: &Tenant) -> BTreeSet<String> {
-    let first_client = cluster.nodes_with_role(NodeRole::Client).next();
-    let masters = cluster.nodes_with_role(NodeRole::Master);
-    masters
-        .chain(first_client)
-        .map(|n| n.name.clone())
-        .chain(tenant.clients.iter().cloned())
-        .collect()
+    let export = cluster.exports.iter().rfind(|export| export.path == tenant.folder);
+    let mut nodes = if export.is_some_and(|export| export.is_implicit) {
+        cluster.names_with_role(NodeRole::Master)
+    } else {
+        access::nodes_with_ports(cluster)
+    };
+    nodes.extend(tenant.clients.iter().cloned());
+    nodes
 }

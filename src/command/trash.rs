@@ -16,7 +16,6 @@ use jiff::ZonedDateTime;
 use crate::cli::time_args;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::trash::{self, DeletionTimeRange, SelectedTrashFile, TrashPattern};
 use crate::inventory::suggest::format_word_list;
 use crate::plural::format_count;
@@ -222,7 +221,7 @@ fn scan_trash(
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     let stopped = || Error::interrupted_before_change();
     let check_interrupt = || if interrupt.is_requested() { Err(stopped()) } else { Ok(()) };
-    let entries = files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+    let entries = files::with_trash_session(cluster, fleet, |files| {
         files.list_trash(&mut |count, fraction| {
             files::show_file_progress(
                 monitor,
@@ -258,7 +257,7 @@ fn scan_trash(
         ));
     }
 
-    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+    files::with_trash_session(cluster, fleet, |files| {
         let mut done = 0;
         while done < selected.files.len() {
             check_interrupt()?;
@@ -316,7 +315,6 @@ mod tests {
     use remote::fake::{FakeConnector, RecordedCall};
 
     use super::*;
-    use crate::inventory::model::ExportRule;
     use crate::step::testing::reference_cluster;
     use crate::workflow::testing::{fake_context, registration_reply, respond_to_frames};
 
@@ -336,14 +334,8 @@ mod tests {
     /// The master disconnects a client that has been idle for ten seconds.
     #[test]
     fn no_session_is_open_while_patterns_are_matched() {
-        let mut cluster = reference_cluster();
+        let cluster = reference_cluster();
         let fake = FakeConnector::new();
-        cluster.exports = vec![ExportRule {
-            network: "*".into(),
-            path: ".".into(),
-            options: vec!["rw".into()],
-            password: None,
-        }];
         for node in &cluster.nodes {
             fake.host(&node.name)
                 .serve_tcp(9421, |request| respond_to_frames(request, fake_master_reply));

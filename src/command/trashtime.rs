@@ -6,7 +6,6 @@ use moosefs::protocol::files::{FileSystemSession, SetMode};
 use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::Result;
-use crate::files::access::RequiredAccess;
 use crate::inventory::value::duration::{LONG_TERM, MAX_TRASHTIME};
 use crate::workflow::file_settings::{self, PathTargetArgs, ProtectionChangeArgs, SettingChange};
 use crate::workflow::files;
@@ -97,23 +96,21 @@ fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Resul
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let mode = if args.only_raise { SetMode::Raise } else { SetMode::Set };
-    let changes =
-        files::with_operation_session(&mut operation, RequiredAccess::Write, |session| {
-            session.ensure_trash_time_permitted(seconds, mode)?;
-            list_changes(session, &paths, args, seconds)
-        })?;
+    let changes = files::with_operation_session(&mut operation, |session| {
+        list_changes(session, &paths, args, seconds)
+    })?;
     let consequence = "files that are deleted from now on can be restored for a shorter time";
     if !file_settings::confirm_setting_changes(&mut operation, &args.change, &changes, consequence)?
     {
         return Ok(());
     }
 
-    file_settings::apply_to_paths(
-        &mut operation,
-        RequiredAccess::Write,
-        &paths,
-        |session, entry| session.set_trash_time(entry.inode, seconds, mode, args.targets.recursive),
-    )
+    file_settings::apply_to_paths(&mut operation, &paths, |session, path, entry| {
+        let recursive = args.targets.recursive;
+        session.change_including_snapshots(path, entry, recursive, &|session, inode, recursive| {
+            session.set_trash_time(inode, seconds, mode, recursive)
+        })
+    })
 }
 
 /// Returns an entry for each path and each trash time there that will change.

@@ -17,7 +17,7 @@ use crate::inventory::layout::JOURNAL_FILE;
 const TAIL_BYTES: u32 = 1 << 20;
 /// Matches the first entry of a run that applies an inventory to the nodes. Options, some with a
 /// value, may precede the subcommand.
-const APPLYING_RUN_PATTERN: &str = r#"^[{]"event":"begin".*"command":"[^ ]+( -[^ ]+( [^- ][^ ]*)?)* (provision|adopt|rotate-secrets|upgrade|tenant|node|disk)[ "]"#;
+const APPLYING_RUN_PATTERN: &str = r#"^[{]"event":"begin".*"command":"[^ ]+( -[^ ]+( [^- ][^ ]*)?)* (provision|adopt|rotate-secrets|upgrade|tenant|export|node|disk)[ "]"#;
 
 /// One line of the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -54,6 +54,8 @@ pub struct MooseFsFacts {
     /// Masters: names directly under the mount point of the metadata volume. A volume that ever
     /// served has `.mfs-ha` at least.
     pub under_mount_point: Vec<String>,
+    /// The active master: the `.snapshots` whose existing snapshots `provision` has protected.
+    pub protected_directories: BTreeSet<String>,
     /// The content of the metalogger's directory.
     pub metalogger: MetadataDirListing,
     /// Metadata or chunk directories that exist but could not be read completely. For these, the
@@ -71,9 +73,6 @@ pub struct MooseFsFacts {
     /// The space of each active MooseFS mount by mount point; `None` for a mount that did not
     /// answer before the timeout.
     pub mount_space: BTreeMap<String, Option<FilesystemSpace>>,
-    /// The tenants' directories by path, as seen through a mount of `/`; `None` if no such mount
-    /// answered.
-    pub tenants: Option<BTreeMap<String, TenantDir>>,
     /// CGI programs and their permission bits.
     pub cgi_modes: BTreeMap<String, u32>,
 }
@@ -132,32 +131,6 @@ pub struct FilesystemSpace {
     pub total: u64,
     /// Free for unprivileged users.
     pub available: u64,
-}
-
-/// The ownership and MooseFS settings of a tenant's directory.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TenantDir {
-    /// Permission bits.
-    pub mode: u32,
-    /// `uid:gid`, numeric.
-    pub ids: String,
-    /// `user:group` by name.
-    pub names: String,
-    /// The storage class, if settings were probed. Goals are storage classes as well.
-    pub class: Option<String>,
-    /// The trash time in seconds, if settings were probed.
-    pub trashtime: Option<u32>,
-    /// The hard size quota in bytes, if settings were probed. 0 means that there is none.
-    pub quota: Option<u64>,
-}
-
-impl TenantDir {
-    /// Returns the goal if the storage class stands for a number of copies. Such a class is called
-    /// `2` in file systems that came from 3.0, and `2CP` in those created by 4.57 or later.
-    pub fn goal(&self) -> Option<u8> {
-        let class = self.class.as_deref()?;
-        class.strip_suffix("CP").unwrap_or(class).parse().ok().filter(|goal| (1..=9).contains(goal))
-    }
 }
 
 impl MooseFsFacts {
@@ -458,16 +431,9 @@ mod tests {
     }
 
     #[test]
-    fn client_without_a_mount_reports_no_space_or_tenants() {
-        let (_root, mut cluster) = cluster_in_temp_dir();
-        cluster.tenants.push(crate::inventory::model::Tenant {
-            name: "t".into(),
-            folder: "/t".into(),
-            mode: 0o770,
-            ..Default::default()
-        });
-        let facts = probe_role(&cluster, NodeRole::Client);
-        assert!(facts.mount_space.is_empty() && facts.tenants.is_none());
+    fn client_without_a_mount_reports_no_space() {
+        let (_root, cluster) = cluster_in_temp_dir();
+        assert!(probe_role(&cluster, NodeRole::Client).mount_space.is_empty());
     }
 
     #[test]
@@ -499,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn processes_peers_mounts_and_tenants_are_read() {
+    fn processes_peers_and_mounts_are_read() {
         let (_root, mut cluster) = cluster_in_temp_dir();
         let text = "== uptime\n\
                     1000.50\n\
@@ -510,21 +476,7 @@ mod tests {
                     0000000000000000FFFF00002A0010AC:C3F2 01 0:0 0:0 0 420 0 1 1\n\
                     == answers\n\
                     4096|100|50|/mnt/mfs\n\
-                    no answer|/mnt/b c\n\
-                    == tenants\n\
-                    /mnt/mfs\n\
-                    770|1000:1000|u:g|/mnt/mfs/business1\n\
-                    status 1\n\
-                    == classes\n\
-                    /mnt/mfs/business1: 2\n\
-                    == trashtimes\n\
-                    /mnt/mfs/business1: 129600\n\
-                    /mnt/mfs/none: 1\n\
-                    == quotas\n\
-                    /mnt/mfs/business1: (current values | soft quota | hard quota) ; soft quota \
-                    grace period: default\n inodes   |                    9 |                    - \
-                    |                    - |\n size     |             69279744 |            \
-                    104857600 |                 1000 |\n";
+                    no answer|/mnt/b c\n";
 
         let client = cluster.nodes.iter().position(|n| n.has_role(NodeRole::Client)).unwrap();
         cluster.nodes[client].mounts.truncate(1);
@@ -542,28 +494,6 @@ mod tests {
             Some(FilesystemSpace { total: 409_600, available: 204_800 })
         );
         assert_eq!(facts.mount_space["/mnt/b c"], None);
-
-        let dir = &facts.tenants.unwrap()["/business1"];
-        assert_eq!(
-            (dir.mode, dir.goal(), dir.trashtime, dir.quota),
-            (0o770, Some(2), Some(129_600), Some(1000))
-        );
-
-        let without = read(text.replace("1000 |\n", "   - |\n")).tenants.unwrap();
-        assert_eq!(without["/business1"].quota, Some(0), "known: there is no limit");
-        let named =
-            read(text.replace("business1: 2\n", "business1: 'two rooms'\n")).tenants.unwrap();
-        assert_eq!(named["/business1"].class.as_deref(), Some("two rooms"), "as 3.0 writes it");
-    }
-
-    #[test]
-    fn goals_are_storage_classes() {
-        let goal =
-            |class: &str| TenantDir { class: Some(class.into()), ..TenantDir::default() }.goal();
-        assert_eq!(
-            ["2", "2CP", "9CP", "EC4+1", "10CP", "0", "CP", "fast"].map(goal),
-            [Some(2), Some(2), Some(9), None, None, None, None, None]
-        );
     }
 
     #[test]

@@ -131,7 +131,7 @@ fn evaluate_extra_rules(context: &DoctorContext) -> Vec<Finding> {
 
     extra_rules::check_mtu(context, &mut findings);
     context.vip_usage.add_finding(context.cluster.vip.address, &mut findings);
-    extra_rules::check_unauthenticated_access(context, &mut findings);
+    security::check_unfiltered_ports(context, &mut findings);
     extra_rules::check_inventory_drift(context, &mut findings);
     growth::check_capacity_forecast(context, &mut findings);
     findings.items
@@ -407,24 +407,6 @@ mod tests {
             }),
             ("gui-open cluster", |c| {
                 c.world.cluster.moosefs.version = crate::inventory::model::VersionLine::V4
-            }),
-            ("root-export-open cluster", |c| {
-                let root = crate::inventory::model::ExportRule {
-                    network: "*".into(),
-                    path: "/".into(),
-                    options: vec!["rw".into()],
-                    password: None,
-                };
-                c.world.cluster.exports.push(root);
-            }),
-            ("meta-export-open cluster", |c| {
-                let meta = crate::inventory::model::ExportRule {
-                    network: "*".into(),
-                    path: ".".into(),
-                    options: vec!["rw".into()],
-                    password: None,
-                };
-                c.world.cluster.exports.push(meta);
             }),
         ];
         for (expected, inject_fault) in cases {

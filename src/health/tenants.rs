@@ -2,17 +2,17 @@
 //! change of their exports would cut off. The entry point is [`tenant_statuses`].
 
 use moosefs::protocol::ClientSession;
+use moosefs::protocol::files::DirectoryState;
 use serde::Serialize;
 
 use super::ClusterReport;
 use super::clients::{ClientMountState, ClientMountStatus};
-use crate::fact::moosefs::TenantDir;
 use crate::fact::unmanaged::config;
 use crate::inventory::export;
 use crate::inventory::layout::moosefs::EXPORTS_CFG;
-use crate::inventory::model::{Cluster, Node, NodeRole, Tenant};
+use crate::inventory::model::{Cluster, Node, Tenant};
 use crate::step::moosefs::client::was_mounted_with_directory;
-use crate::step::moosefs::tenant::tenants_to_create;
+use crate::step::moosefs::tenant::{observed_directories, tenants_needing_update};
 use crate::step::{ClusterState, active_master, facts_of};
 
 /// The observed state of a tenant's directory, settings, export and mounts.
@@ -20,13 +20,12 @@ use crate::step::{ClusterState, active_master, facts_of};
 pub struct TenantStatus<'a> {
     /// The tenant as the inventory defines it.
     pub tenant: &'a Tenant,
-    /// Whether the tenant's directory exists. `None` if the first client has no mount of `/` that
-    /// shows it.
+    /// Whether the tenant's directory exists. `None` if no master has reported it.
     #[serde(rename = "directory")]
     pub directory_exists: Option<bool>,
-    /// The actual goal, if the inventory specifies any setting.
+    /// The actual goal.
     pub goal: Option<u8>,
-    /// The actual storage class, if the inventory specifies any setting.
+    /// The actual storage class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
     /// The actual trash time in seconds.
@@ -82,22 +81,20 @@ pub fn tenant_statuses<'a>(
     state: &ClusterState,
     mounts: &'a [ClientMountStatus],
 ) -> Vec<TenantStatus<'a>> {
-    let first =
-        cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name));
-    let directories = first.and_then(|f| f.moosefs.tenants.as_ref());
+    let directories = observed_directories(cluster, state);
     let status_of = |tenant: &'a Tenant| {
-        let dir: Option<&TenantDir> = directories.and_then(|s| s.get(&tenant.folder));
+        let dir = directories.and_then(|s| s.get(&tenant.folder));
         let export = report
             .master_report()
             .and_then(|t| t.exports.as_ref())
-            .map(|all| all.iter().find(|e| e.path == tenant.folder));
+            .map(|all| all.iter().rfind(|e| e.path == tenant.folder));
         TenantStatus {
             tenant,
             directory_exists: directories.map(|_| dir.is_some()),
-            goal: dir.and_then(TenantDir::goal),
-            class: dir.and_then(|d| d.class.clone()),
-            trashtime: dir.and_then(|d| d.trashtime),
-            quota: dir.and_then(|d| d.quota),
+            goal: dir.and_then(DirectoryState::goal),
+            class: dir.map(|d| d.class.clone()),
+            trashtime: dir.map(|d| d.trashtime),
+            quota: dir.map(|d| d.quota.unwrap_or(0)),
             exported: export.map(|e| e.is_some()),
             requires_password: export.flatten().map(|e| e.password),
             expects_password: inventory_has_password(cluster, tenant),
@@ -181,11 +178,8 @@ pub fn mounted_tenants_to_create<'a>(
     cluster: &'a Cluster,
     state: &ClusterState,
 ) -> Vec<(&'a Tenant, &'a Node)> {
-    let Some(first) =
-        cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name))
-    else {
-        return Vec::new();
-    };
+    let directories = observed_directories(cluster, state);
+    let is_missing = |tenant: &&Tenant| directories.is_none_or(|d| !d.contains_key(&tenant.folder));
 
     let with_clients = |tenant: &'a Tenant| {
         tenant.clients.iter().filter_map(move |name| Some((tenant, cluster.node(name)?)))
@@ -194,8 +188,9 @@ pub fn mounted_tenants_to_create<'a>(
         facts_of(state, &node.name)
             .is_some_and(|facts| was_mounted_with_directory(facts, &tenant.mount, &tenant.folder))
     };
-    tenants_to_create(cluster, first, state)
+    tenants_needing_update(cluster, state)
         .into_iter()
+        .filter(is_missing)
         .flat_map(with_clients)
         .filter(has_mounted)
         .collect()
@@ -301,6 +296,7 @@ mod tests {
         let mut world = StepFixture::new();
         let (_, mounts) = report_and_mounts(&world, vec![mount_session(13, 1, "/mnt/x", "/t")]);
         let own = ExportRule {
+            is_implicit: false,
             network: "*".into(),
             path: "/t".into(),
             options: vec!["rw".into()],
@@ -342,6 +338,7 @@ mod tests {
     fn removing_a_tenant_cuts_off_only_clients_of_its_export() {
         let mut world = StepFixture::new();
         let own = ExportRule {
+            is_implicit: false,
             network: "172.16.0.12".into(),
             path: "/t".into(),
             options: vec!["rw".into()],
@@ -361,7 +358,8 @@ mod tests {
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
         world.set_file("node1", EXPORTS_CFG, &format!("{general}172.16.0.12 /t rw\n"), 0o640);
 
-        let rest = world.cluster.without_tenant(&sample_tenant(), true);
+        let mut rest = world.cluster.without_tenant(&sample_tenant(), true);
+        rest.exports.pop();
         assert_eq!(
             connected_clients(&sample_tenant(), &mounts, false),
             ["node7: /mnt/x", "node8: /mnt/x"]
@@ -377,6 +375,7 @@ mod tests {
         let mut world = StepFixture::new();
         world.cluster.tenants.push(sample_tenant());
         world.add_mount("node7", "mfs#mfsmaster:9421", "/mnt/t", "fuse");
+        world.facts_mut("node1").tenants.directories = Some([].into());
         let of = |id, folder: &str| mount_session(12, id, "/mnt/t", folder);
         let describe = |world: &StepFixture, sessions: &[ClientSession]| {
             find_renamed_tenant_directory(&world.cluster, &world.state, sessions)
@@ -396,10 +395,10 @@ mod tests {
             assert_eq!(now(&world, "(not found)"), None, "it was deleted");
         }
 
-        world.facts_mut("node6").moosefs.tenants =
-            Some([("/t".to_owned(), TenantDir::default())].into());
+        world.facts_mut("node1").tenants.directories =
+            Some([("/t".to_owned(), DirectoryState::default())].into());
         assert_eq!(now(&world, "/old"), None, "somebody made another one");
-        world.facts_mut("node6").moosefs.tenants = Some(std::collections::BTreeMap::new());
+        world.facts_mut("node1").tenants.directories = Some(std::collections::BTreeMap::new());
         assert!(now(&world, "/old").is_some());
 
         for other in [

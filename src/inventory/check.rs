@@ -25,6 +25,7 @@ pub fn check_inventory(
     doc: &InventoryDocument,
     nodes: &[MergedNode<'_>],
     witnesses: &[String],
+    exports: &[super::model::ExportRule],
     diagnostics: &mut DiagnosticCollector,
 ) {
     let names: NodesByName<'_> = nodes.iter().map(|n| (n.name(), n)).collect();
@@ -47,7 +48,6 @@ pub fn check_inventory(
     schedules::check_schedules(doc, nodes, &names, diagnostics);
     sharing::check_mount_paths(nodes, diagnostics);
     sharing::check_tenants(doc, &names, diagnostics);
-    sharing::check_tenant_directory_access(doc, nodes, diagnostics);
     sharing::check_exports(doc, nodes, diagnostics);
-    sharing::check_mounts_are_exported(doc, nodes, diagnostics);
+    sharing::check_mounts_are_exported(nodes, exports, diagnostics);
 }

@@ -117,9 +117,10 @@ impl InventoryDocument {
         let exports = f
             .key(
                 "exports",
-                "lines of mfsexports.cfg; default: `* / rw,alldirs,maproot=0` and `* . rw`",
+                "who may mount what; default: `/` with rw,alldirs,maproot=0 and `.` with rw, for \
+                 the machines of the inventory",
             )
-            .warn_if_empty("every machine may mount everything")
+            .warn_if_empty("the machines of the inventory may mount everything")
             .list(("export", None), "an export", ExportRule::read);
 
         let topology = f.key("topology", "lines of mfstopology.cfg").list(

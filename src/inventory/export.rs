@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use moosefs::protocol::SessionRights;
 
-use super::model::{ExportRule, META_PATH};
+use super::model::{ExportRule, META_PATH, relative_path};
 use super::password::is_same_password;
 use super::rule::parse_network_range;
 use super::secret::Secret;
@@ -13,6 +13,38 @@ impl ExportRule {
     /// Returns the value of the last option that begins with `prefix`, such as `maproot=`.
     pub fn option_value(&self, prefix: &str) -> Option<&str> {
         self.options.iter().rev().find_map(|option| option.strip_prefix(prefix))
+    }
+
+    /// Returns whether `directory` can be mounted through the export. Only an export of the meta
+    /// file system admits a mount of it.
+    pub fn offers(&self, directory: &str) -> bool {
+        let is_below = self.path == "/" || relative_path(directory, &self.path).is_some();
+        self.path == directory
+            || (is_below && directory != META_PATH && self.offers_subdirectories())
+    }
+
+    fn offers_subdirectories(&self) -> bool {
+        self.path != META_PATH && self.options.iter().any(|option| option == "alldirs")
+    }
+
+    /// Returns whether `others` together offer the same directories to every address of the export.
+    pub fn is_covered_by(&self, others: &[ExportRule]) -> bool {
+        let Some((first, last)) = parse_network_range(&self.network) else { return true };
+        let offers_same = |other: &&ExportRule| {
+            other.offers(&self.path)
+                && (other.offers_subdirectories() || !self.offers_subdirectories())
+        };
+        let networks = others.iter().filter(offers_same).map(|other| &other.network);
+        let mut ranges = Vec::from_iter(networks.filter_map(|text| parse_network_range(text)));
+        ranges.sort_unstable();
+
+        let mut uncovered = u64::from(first);
+        for (from, to) in ranges {
+            if u64::from(from) <= uncovered {
+                uncovered = uncovered.max(u64::from(to) + 1);
+            }
+        }
+        uncovered > u64::from(last)
     }
 
     /// Returns whether the export admits a client that gives `password`.
@@ -34,8 +66,6 @@ impl ExportRule {
             write: is_writable.unwrap_or(false),
             root: self.option_value("maproot=").is_some_and(maps_to_root),
             admin: option(&["admin", "canchangequota"]),
-            delete: !disabled_operations(self)
-                .any(|operation| ["unlink", "rmdir"].contains(&operation)),
         }
     }
 }
@@ -47,47 +77,11 @@ fn maps_to_root(maproot: &str) -> bool {
     user == "root" || user.bytes().all(|digit| digit == b'0')
 }
 
-/// Returns the operations that an export disables, as in `disable=unlink:rmdir`.
-fn disabled_operations(export: &ExportRule) -> impl Iterator<Item = &str> {
-    export
-        .options
-        .iter()
-        .filter_map(|option| option.strip_prefix("disable="))
-        .flat_map(|operations| operations.split(':'))
-}
-
-/// Returns an export through which `client` can mount `/` as root to create tenant directories, and
-/// with `needs_quota` also set quotas. An export without a password is preferred.
-pub fn find_tenant_admin_export(
-    exports: &[ExportRule],
-    client: Ipv4Addr,
-    needs_quota: bool,
-) -> Option<&ExportRule> {
-    let fits = |e: &&ExportRule| {
-        let rights = e.rights();
-        rights.write
-            && rights.root
-            && (rights.admin || !needs_quota)
-            && e.path == "/"
-            && network_contains(&e.network, client)
-    };
-    exports.iter().filter(fits).min_by_key(|e| e.password.is_some())
-}
-
-/// Describes, for messages, the options that [`find_tenant_admin_export`] requires.
-pub fn tenant_admin_options(needs_quota: bool) -> &'static str {
-    if needs_quota { "rw, maproot=0 and admin" } else { "rw and maproot=0" }
-}
-
-/// Returns whether an export lets `client` mount `directory`, disregarding its password. Only an
-/// export of the meta file system admits a mount of it.
+/// Returns whether an export lets `client` mount `directory`, disregarding its password.
 pub fn allows_mount(export: &ExportRule, client: Ipv4Addr, directory: &str) -> bool {
-    let below = export.path == "/"
-        || directory.strip_prefix(export.path.as_str()).is_some_and(|rest| rest.starts_with('/'));
-    let under = below && directory != META_PATH && export.options.iter().any(|o| o == "alldirs");
     // The network is checked last, because it is parsed from text and this runs for every pair of
     // mount and export.
-    (export.path == directory || under) && network_contains(&export.network, client)
+    export.offers(directory) && network_contains(&export.network, client)
 }
 
 /// Returns whether a client that has mounted `directory` keeps its access when the exports change
@@ -120,45 +114,41 @@ pub fn network_contains(net: &str, address: Ipv4Addr) -> bool {
     parse_network_range(net).is_some_and(|(from, to)| (from..=to).contains(&u32::from(address)))
 }
 
-/// Returns the exports through which a master can make and remove snapshots, one for each of the
-/// `addresses` from which it may connect: its own and the virtual IP. One export for both is
-/// preferred, and then one without a password.
-pub fn find_snapshot_exports(
-    exports: &[ExportRule],
-    addresses: [Ipv4Addr; 2],
-) -> Option<[&ExportRule; 2]> {
-    let find_for = |sources: &[Ipv4Addr]| {
-        let is_suitable = |export: &&ExportRule| {
-            let SessionRights { write, root, delete, .. } = export.rights();
-            let admits_all =
-                sources.iter().all(|source| network_contains(&export.network, *source));
-            export.path == "/" && write && root && delete && admits_all
-        };
-        exports.iter().filter(is_suitable).min_by_key(|export| export.password.is_some())
-    };
-
-    match find_for(&addresses) {
-        Some(export) => Some([export; 2]),
-        None => Some([find_for(&addresses[..1])?, find_for(&addresses[1..])?]),
-    }
-}
-
-/// Returns an export through which the node at `address` can read every snapshot. One without a
-/// password is preferred.
-pub fn find_copy_export(exports: &[ExportRule], address: Ipv4Addr) -> Option<&ExportRule> {
-    let is_suitable = |export: &&ExportRule| {
-        export.path == "/" && export.rights().root && network_contains(&export.network, address)
-    };
-    exports.iter().filter(is_suitable).min_by_key(|export| export.password.is_some())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn export(path: &str, options: &str) -> ExportRule {
         let options = options.split(',').map(str::to_owned).collect();
-        ExportRule { network: "*".into(), path: path.into(), options, password: None }
+        ExportRule::new(Some("*".into()), path.into(), options, None)
+    }
+
+    #[test]
+    fn an_export_is_covered_only_if_every_address_keeps_every_directory() {
+        let old = export("/a", "alldirs").for_network("10.0.0.0/24");
+        let is_covered = |path, options, networks: &[&str]| {
+            let new = networks.iter().map(|network| export(path, options).for_network(network));
+            old.is_covered_by(&Vec::from_iter(new))
+        };
+
+        assert!(is_covered("/", "alldirs", &["*"]));
+        assert!(is_covered("/a", "alldirs", &["10.0.0.128/25", "10.0.0.0-10.0.0.127"]));
+        assert!(!is_covered("/a", "alldirs", &["10.0.0.128/25", "10.0.0.0-10.0.0.126"]));
+        assert!(!is_covered("/a", "alldirs", &["10.0.0.0-10.0.0.254"]));
+        assert!(!is_covered("/a", "rw", &["*"]));
+        assert!(!is_covered("/a/b", "alldirs", &["*"]));
+    }
+
+    #[test]
+    fn all_spellings_of_maproot_root_are_recognised() {
+        let is_root = |option| export("/", option).rights().root;
+
+        assert!(
+            ["maproot=0", "maproot=:", "maproot=0:100", "maproot=root:wheel"]
+                .into_iter()
+                .all(is_root)
+        );
+        assert!(!["maproot=100", "maproot=nobody:0", "mapall=0"].into_iter().any(is_root));
     }
 
     #[test]

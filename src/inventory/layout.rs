@@ -14,7 +14,9 @@ pub mod storage;
 
 use std::collections::BTreeSet;
 
-pub use node_files::operations::{INVENTORY_COPY, JOURNAL_FILE, LOCK_FILE, PENDING_DIR, RETIRED_SECRETS};
+pub use node_files::operations::{
+    INVENTORY_COPY, JOURNAL_FILE, LOCK_FILE, PENDING_DIR, RETIRED_SECRETS,
+};
 pub use node_files::system::{NFTABLES_CONF, NFTABLES_CONF_EL};
 
 use self::{high_availability::*, moosefs::*, storage::*};

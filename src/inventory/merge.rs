@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 use super::diagnostic::{Located, SourcePosition};
 use super::document::InventoryDocument;
 use super::model::{
-    CLIENT_PORT, ChunkDisk, ClientMount, ExportRule, NodeRole, RawInstance, RawNode, SettingsLayer,
-    SnapshotSchedule,
+    CLIENT_PORT, ChunkDisk, ClientMount, DEFAULT_MOUNT_POINT, NodeRole, RawInstance, RawNode,
+    SettingsLayer, SnapshotSchedule,
 };
 
 /// A node with all inherited settings, and with the positions that the checks need.
@@ -20,6 +20,8 @@ pub struct MergedNode<'d> {
     pub roles: BTreeSet<NodeRole>,
     /// Mounts, tenants' mounts included.
     pub mounts: Vec<Located<ClientMount>>,
+    /// Whether the node is a client of a tenant.
+    pub belongs_to_tenant: bool,
     /// The data directories, including those of the instances.
     pub disks: Vec<Located<ChunkDisk>>,
 }
@@ -103,12 +105,13 @@ fn merge_node<'d>(
         .chain([&written.layer])
         .fold(doc.shared.clone(), |layer, over| layer.overridden_by(over));
     let roles: BTreeSet<NodeRole> = layer.roles.iter().flatten().copied().collect();
+    let belongs_to_tenant = !inherited.mounts.is_empty();
     let mut mounts = Vec::new();
     if roles.contains(&NodeRole::Client) {
         match &layer.mounts {
             Some(configured) => mounts.extend(configured.iter().cloned()),
-            None if inherited.mounts.is_empty() => mounts.push(Located::new(
-                ClientMount::with_defaults("/mnt/mfs".to_owned()),
+            None if !belongs_to_tenant => mounts.push(Located::new(
+                ClientMount::with_defaults(DEFAULT_MOUNT_POINT.to_owned()),
                 written.name.at,
             )),
             None => {}
@@ -135,29 +138,7 @@ fn merge_node<'d>(
     } else {
         Vec::new()
     };
-    MergedNode { written, layer, roles, mounts, disks }
-}
-
-/// Returns the lines of mfsexports.cfg: the configured or default exports, followed by those of the
-/// tenants.
-///
-/// The master goes through all lines that match a client and its password. A later line replaces
-/// the chosen one if it adds write access, root access, `admin` or a password, or if it has a
-/// longer path (mfsmaster/exports.c). A tenant's line is therefore only certain to win over general
-/// lines if it comes after them.
-pub fn effective_exports(doc: &InventoryDocument) -> Vec<ExportRule> {
-    let line = |path: &str, options: &[&str]| ExportRule {
-        network: "*".to_owned(),
-        path: path.to_owned(),
-        options: options.iter().map(|o| (*o).to_owned()).collect(),
-        password: None,
-    };
-    let mut lines: Vec<ExportRule> = match &doc.exports {
-        Some(written) => written.iter().map(|e| e.value.clone()).collect(),
-        None => vec![line("/", &["rw", "alldirs", "maproot=0"]), line(".", &["rw"])],
-    };
-    lines.extend(doc.tenants.iter().map(|t| t.export.clone()));
-    lines
+    MergedNode { written, layer, roles, mounts, belongs_to_tenant, disks }
 }
 
 /// Returns the names of the witnesses: the configured ones, or by default all chunkservers and

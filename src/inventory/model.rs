@@ -13,6 +13,7 @@ mod layer;
 mod moosefs;
 mod mount;
 mod notify;
+mod own_exports;
 mod repository;
 mod schedules;
 mod share;
@@ -45,7 +46,7 @@ pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
 pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
 pub use schedules::{BackupSchedule, JobSchedules, SnapshotSchedule};
 use serde::Serialize;
-pub use share::{ExportRule, Rack, TopologyEntry};
+pub use share::{ExportRule, Rack, TopologyEntry, default_export_options};
 pub use ssh::NodeSshConfig;
 pub use storage::{ChunkDisk, DiskLayout, MIN_VOLUME_BYTES, MasterStorage, RawMasterStorage};
 pub use tenant::{RawTenant, Tenant};
@@ -66,6 +67,9 @@ use super::value::size::{self, SizeRule, TransferRate};
 pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule};
 use crate::inventory::copy::InventorySource;
+
+/// Where a client mounts `/` if it has no `mounts` and belongs to no tenant.
+pub const DEFAULT_MOUNT_POINT: &str = "/mnt/mfs";
 
 /// The rule for the timeouts of the HA agent.
 const TIMEOUT: DurationRule = DurationRule::between(duration::MILLISECOND, duration::HOUR);
@@ -105,14 +109,12 @@ pub struct Cluster {
     pub exports: Vec<ExportRule>,
     pub topology: Vec<TopologyEntry>,
     /// The sections of mfsipmap.cfg.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ipmap: Vec<IpMapSection>,
     pub tenants: Vec<Tenant>,
     pub notify: NotifyConfig,
     pub jobs: JobSchedules,
     /// The node names of each group, for selectors. The settings of the groups are already merged
     /// into the nodes.
-    #[serde(skip_serializing_if = "IndexMap::is_empty")]
     pub groups: IndexMap<String, Vec<String>>,
 }
 
@@ -138,7 +140,6 @@ pub struct Node {
     pub address: Ipv4Addr,
     /// The other addresses under which MooseFS may know the node: its `storage_address`, and those
     /// that follow from the daemons' settings.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub storage_addresses: BTreeSet<Ipv4Addr>,
     /// Roles, never empty.
     pub roles: BTreeSet<NodeRole>,
@@ -155,7 +156,6 @@ pub struct Node {
     /// The settings of mfschunkserver.cfg, merged from cluster, groups and node.
     pub chunkserver: DaemonSettings,
     /// Chunkservers only: the named chunkservers.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub instances: Vec<ChunkserverInstance>,
     /// The settings of mfsmetalogger.cfg, merged from cluster, groups and node.
     pub metalogger: DaemonSettings,
@@ -193,16 +193,11 @@ impl Cluster {
         self.tenants.iter().find(|t| t.name == name)
     }
 
-    /// Returns a copy of the cluster without a tenant and its export. The tenant's mounts are
+    /// Returns a copy of the cluster without a tenant, but with all exports. The tenant's mounts are
     /// removed, or with `keep_absent_mounts` marked as not present, so that a plan unmounts them.
     pub fn without_tenant(&self, tenant: &Tenant, keep_absent_mounts: bool) -> Self {
         let mut cluster = self.clone();
         cluster.tenants.retain(|t| t.name != tenant.name);
-        // Tenant exports follow the general ones, so the last export of this directory is the
-        // tenant's.
-        if let Some(at) = cluster.exports.iter().rposition(|e| e.path == tenant.folder) {
-            cluster.exports.remove(at);
-        }
         for node in cluster.nodes.iter_mut().filter(|n| tenant.clients.contains(&n.name)) {
             match keep_absent_mounts {
                 true => node
@@ -257,6 +252,7 @@ impl Cluster {
             self.ha.witness_secret.clone(),
         ];
         all.extend(self.keepalived.password.clone());
+        all.extend([self.admin_password(), self.copy_password()]);
 
         let of_exports = self.exports.iter().map(|e| &e.password);
         let of_mounts = self.nodes.iter().flat_map(|n| &n.mounts).map(|m| &m.password);

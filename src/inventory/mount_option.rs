@@ -15,6 +15,11 @@ pub const HARD_OPTIONS: [&str; 3] =
 /// The option for an mfsmount without those errors. It waits for about a quarter of an hour.
 pub const LONG_WAIT_OPTION: &str = "mfsioretries=100";
 
+/// The options that keep one client's root from granting privileges on the others, each with its
+/// opposites.
+pub const RESTRICTIONS: [(&str, [&str; 2]); 2] =
+    [("nosuid", ["suid", "mfssuid"]), ("nodev", ["dev", "mfsdev"])];
+
 /// The form of a mount's line in fstab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -104,8 +109,9 @@ pub fn is_implied_option(name: &str) -> bool {
 }
 
 /// Returns whether mfsctl adds this option to a mount that does not set it.
-pub fn is_default_wait(option: &str) -> bool {
-    HARD_OPTIONS.contains(&option) || option == LONG_WAIT_OPTION
+pub fn is_default_option(option: &str) -> bool {
+    let is_restriction = RESTRICTIONS.iter().any(|(restriction, _)| *restriction == option);
+    is_restriction || HARD_OPTIONS.contains(&option) || option == LONG_WAIT_OPTION
 }
 
 /// Returns an option without its value.
@@ -127,10 +133,10 @@ pub fn flag_for_option(name: &str) -> Option<&'static str> {
 }
 
 /// Removes the options from an fstab line that do not justify unmounting a mount which is in use: those
-/// that only matter at boot, and the default waits.
+/// that only matter at boot, and those that mfsctl adds by default.
 pub fn strip_deferred_options(line: &str) -> String {
     let is_deferred =
-        |option: &str| is_default_wait(option) || option_properties(option).contains(&BootOnly);
+        |option: &str| is_default_option(option) || option_properties(option).contains(&BootOnly);
     let strip =
         |field: &str| Vec::from_iter(field.split(',').filter(|o| !is_deferred(o))).join(",");
     Vec::from_iter(line.split(' ').map(strip)).join(" ")
@@ -169,6 +175,15 @@ pub fn check_mount_option(option: &str, form: MountForm) -> Result<(), InputProb
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_default_restrictions_wait_for_the_next_mount_and_their_opposites_do_not() {
+        let effective =
+            |options| strip_deferred_options(&format!("mfsmount /m fuse {options} 0 0"));
+
+        assert_eq!(effective("rw,nosuid,nodev"), effective("rw"));
+        assert_ne!(effective("rw,nodev,suid"), effective("rw,nosuid,nodev"));
+    }
 
     #[test]
     fn options_that_end_in_a_failed_mount_are_refused() {

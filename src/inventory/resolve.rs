@@ -4,7 +4,6 @@
 use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
-use super::check;
 use super::copy::InventorySource;
 use super::diagnostic::DiagnosticCollector;
 use super::document::InventoryDocument;
@@ -14,6 +13,7 @@ use super::model::{
     AddressTranslation, Cluster, DaemonSettings, DiskLayout, HaConfig, LocatedSettings,
     MasterStorage, Node, NodeRole, SettingsLayer, strip_positions,
 };
+use super::{admission, check};
 
 /// Merges the nodes, runs the cross-value checks and builds the cluster. Returns `None` if any
 /// error has been recorded.
@@ -21,9 +21,10 @@ pub fn resolve_cluster(
     doc: &InventoryDocument,
     diagnostics: &mut DiagnosticCollector,
 ) -> Option<Cluster> {
-    let merged = merge::merge_nodes(doc);
+    let mut merged = merge::merge_nodes(doc);
+    let exports = admission::resolve_exports(doc, &mut merged);
     let witnesses = merge::effective_witnesses(doc, &merged);
-    check::check_inventory(doc, &merged, &witnesses, diagnostics);
+    check::check_inventory(doc, &merged, &witnesses, &exports, diagnostics);
     if !diagnostics.is_error_free() {
         return None;
     }
@@ -57,7 +58,7 @@ pub fn resolve_cluster(
         ha: HaConfig { witnesses, ..doc.ha.values.clone() },
         repositories: doc.repositories.clone(),
         firewall: doc.firewall,
-        exports: merge::effective_exports(doc),
+        exports,
         sync_writes: doc.sync_writes,
         topology: doc.topology.iter().map(|entry| entry.value.clone()).collect(),
         ipmap: doc.ipmap.clone(),

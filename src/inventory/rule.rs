@@ -544,6 +544,21 @@ pub fn parse_network_range(text: &str) -> Option<(u32, u32)> {
     (first <= last).then_some((first.into(), last.into()))
 }
 
+/// Formats addresses as the fewest networks of the form `address` or `from-to`, in ascending order.
+pub fn format_ranges(addresses: impl Iterator<Item = Ipv4Addr>) -> Vec<String> {
+    let mut addresses = Vec::from_iter(addresses);
+    addresses.sort_unstable();
+    addresses.dedup();
+
+    let runs = addresses.chunk_by(|a, b| a.to_bits() + 1 == b.to_bits());
+    runs.map(|run| format_range(run[0], run[run.len() - 1])).collect()
+}
+
+/// Formats a range of addresses in the notation of mfsexports.cfg.
+pub fn format_range(first: Ipv4Addr, last: Ipv4Addr) -> String {
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
+}
+
 /// Returns whether `text` consists only of printable ASCII characters other than the space and
 /// those in `forbidden`.
 fn is_printable_without(text: &str, forbidden: &str) -> bool {

@@ -5,8 +5,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use ipnet::Ipv4Net;
-
 use super::model::{MAX_WITNESSES, MooseFsSource, NodeRole, SUGGESTED_WITNESSES, VersionLine};
 use super::rule;
 
@@ -83,6 +81,13 @@ impl StarterNode {
 pub fn generate_secret() -> String {
     use rand::distr::{Alphanumeric, SampleString};
     Alphanumeric.sample_string(&mut rand::rng(), 32)
+}
+
+/// The secrets of DRBD, MooseFS and the witnesses, and the passwords of `/` and of the trash.
+pub type StarterSecrets = [String; 5];
+
+pub fn generate_starter_secrets() -> StarterSecrets {
+    std::array::from_fn(|_| generate_secret())
 }
 
 /// Renders the line `witnesses` of the `ha` section. It is empty unless there are too many
@@ -175,8 +180,8 @@ impl StarterInventory {
         }
     }
 
-    /// Renders the inventory as commented YAML, with the given DRBD, MooseFS and witness secrets.
-    pub fn render(&self, [drbd, auth, witness]: &[String; 3]) -> String {
+    /// Renders the inventory as commented YAML, with the given secrets.
+    pub fn render(&self, [drbd, auth, witness, root, trash]: &StarterSecrets) -> String {
         let name = &self.name;
         let vip_name = self.vip_name();
         let vip = self.render_vip();
@@ -214,18 +219,22 @@ impl StarterInventory {
              ha:\n  witness_secret: {witness}\n{witnesses}\n\
              repositories:\n  moosefs: {source}, or {{mirror: {{url: …, \
              key: !file key.asc}}}}\n\n\
-             # Who may mount what. `.` is the trash. Without a password everybody in the network \
-             may mount it.\n\
-             exports:\n"
+             # Who may mount what; `.` is the trash. Without `network`, an export admits only the \
+             nodes below.\n\
+             # `mfsctl export add ADDRESS` admits another machine.\n\
+             exports:\n  - {{path: /, options: [rw, alldirs, maproot=0], password: {root}}}\n  - \
+             {{path: ., options: [rw], password: {trash}}}\n"
         );
 
-        text.push_str(&self.render_exports());
         text.push_str(
             "\n\
              # Directories for the chunks, ideally one per disk, e.g. {path: /mnt/mfs1, device: \
              /dev/sdb}.\n\
              chunkservers:\n  disks: [/mnt/mfs1]\n\n\
-             clients:\n  mounts: [/mnt/mfs]\n\n\
+             # Each client mounts / at /mnt/mfs, unless it belongs to a tenant. For other \
+             mounts:\n\
+             # clients:\n\
+             #   mounts: [/mnt/data]\n\n\
              # A directory, an export and mounts for each tenant:\n\
              # tenants:\n\
              #   - {name: business1, password: …, clients: [NODE], mount: /mnt/business1}\n\n\
@@ -244,51 +253,6 @@ impl StarterInventory {
              nodes:\n",
         );
         text + &self.render_nodes()
-    }
-
-    /// Renders the entries of `exports`, which admit the cluster's own networks.
-    fn render_exports(&self) -> String {
-        let networks = self.exported_networks();
-        let export_to_networks = |path: &str, options: &str| -> String {
-            let line = |network| {
-                format!("  - {{network: {network}, path: {path}, options: [{options}]}}\n")
-            };
-            networks.iter().map(line).collect()
-        };
-
-        let mut text = export_to_networks("/", "rw, alldirs, maproot=0");
-        if let Some(StarterNode { name, address: Some(address), .. }) =
-            self.clients.first().or(self.chunkservers.first())
-        {
-            let _ = writeln!(
-                text,
-                "  # Quotas, storage classes and protection can only be changed with `admin`. \
-                 mfsctl does it through {name}.\n\u{20} - {{network: {address}, path: /, options: \
-                 [rw, alldirs, maproot=0, admin]}}"
-            );
-        }
-        text + &export_to_networks(".", "rw")
-    }
-
-    /// Returns the networks of the nodes and of the virtual IP, from which the active master
-    /// connects. A node whose network is unknown stands for itself. Without any address, the one
-    /// entry is empty, for the operator to fill in.
-    fn exported_networks(&self) -> Vec<String> {
-        let nodes =
-            self.nodes().filter_map(|node| Some((node.address?, node.prefix.unwrap_or(32))));
-        let vip = self.vip.map(|vip| (vip, self.prefix));
-        let networks =
-            nodes.chain(vip).filter_map(|(address, prefix)| Ipv4Net::new(address, prefix).ok());
-
-        let networks = Ipv4Net::aggregate(&networks.map(|network| network.trunc()).collect());
-        if networks.is_empty() {
-            return vec![String::new()];
-        }
-        let format = |network: &Ipv4Net| match network.prefix_len() {
-            32 => network.addr().to_string(),
-            _ => network.to_string(),
-        };
-        networks.iter().map(format).collect()
     }
 
     /// Renders the value of `vip`: only the address, or a mapping if the name or the prefix is not
@@ -364,7 +328,7 @@ mod tests {
             ..StarterInventory::default()
         };
 
-        let text = starter.render(&[generate_secret(), generate_secret(), generate_secret()]);
+        let text = starter.render(&generate_starter_secrets());
         let cluster = parse_inventory_text("new", &text).unwrap().cluster;
         assert_eq!(
             Vec::from_iter(cluster.names_with_role(NodeRole::Metalogger)),
@@ -372,35 +336,29 @@ mod tests {
         );
     }
 
-    /// Returns the network and the path of each export that the rendered inventory has.
-    fn rendered_exports(starter: &StarterInventory) -> Vec<String> {
-        let text = starter.render(&[generate_secret(), generate_secret(), generate_secret()]);
-        let exports = parse_inventory_text("new", &text).unwrap().cluster.exports;
-        exports.iter().map(|export| format!("{} {}", export.network, export.path)).collect()
+    #[test]
+    fn a_new_inventory_admits_only_its_machines_with_a_password_and_without_admin() {
+        let loaded = parse_inventory_text(
+            "new",
+            &StarterInventory::default().render(&generate_starter_secrets()),
+        )
+        .unwrap();
+        let cluster = loaded.cluster;
+
+        assert!(cluster.exports.iter().all(|export| export.is_implicit));
+        assert!(cluster.exports.iter().all(|export| export.password.is_some()));
+        assert!(!cluster.exports.iter().any(|export| export.rights().admin));
+        assert_eq!(cluster.node("node6").unwrap().mounts[0].password, cluster.exports[0].password);
     }
 
     #[test]
-    fn exports_admit_the_network_of_the_virtual_ip() {
-        let exports = rendered_exports(&StarterInventory::default());
+    fn a_tenant_in_a_new_inventory_causes_no_warning_and_has_no_mount_of_the_root() {
+        let tenant = "tenants: [{name: t, password: tenant-password, clients: [node7]}]\n";
+        let text = StarterInventory::default().render(&generate_starter_secrets()) + tenant;
+        let loaded = parse_inventory_text("new", &text).unwrap();
 
-        assert_eq!(exports, ["172.16.0.0/24 /", "172.16.0.11 /", "172.16.0.0/24 ."]);
-    }
-
-    #[test]
-    fn exports_admit_the_nodes_in_other_networks() {
-        let mut starter = StarterInventory::default();
-        starter.clients[1].address = Some([10, 1, 2, 3].into());
-        starter.clients[1].prefix = Some(16);
-        starter.clients[2].address = Some([192, 0, 2, 7].into());
-
-        assert_eq!(starter.exported_networks(), ["10.1.0.0/16", "172.16.0.0/24", "192.0.2.7"]);
-    }
-
-    #[test]
-    fn exports_admit_a_virtual_ip_without_a_network() {
-        let vip = Some([192, 0, 2, 9].into());
-        let starter = StarterInventory { vip, prefix: 32, ..StarterInventory::default() };
-
-        assert!(rendered_exports(&starter).contains(&"192.0.2.9 /".to_owned()));
+        assert_eq!(loaded.warnings.len(), 0, "{:?}", loaded.warnings);
+        let mounts = &loaded.cluster.node("node7").unwrap().mounts;
+        assert_eq!(Vec::from_iter(mounts.iter().map(|mount| mount.folder.as_str())), ["/t"]);
     }
 }

@@ -188,8 +188,7 @@ pub fn build_plan(
     let is_selected = |s: &&PlaybookStage| {
         (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id)
     };
-    let stages: Vec<PlaybookStage> =
-        playbook.stages.iter().filter(is_selected).cloned().collect();
+    let stages: Vec<PlaybookStage> = playbook.stages.iter().filter(is_selected).cloned().collect();
     let in_scope = |n: &&Node| scope.hosts.as_ref().is_none_or(|hosts| hosts.contains(&n.name));
     let plan_hosts = |refused_nodes: &[String]| -> Vec<HostPlan> {
         cluster

@@ -18,6 +18,7 @@ pub mod identity;
 pub mod instances;
 pub mod master;
 pub mod metalogger;
+pub mod protection;
 pub mod tenant;
 pub mod unmount;
 pub mod version_limits;

@@ -10,12 +10,12 @@ use crate::health::preflight::classes::check_no_copy_loss;
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::daemon::normalize_labels;
 use crate::inventory::layout::chunkserver::Chunkserver;
-use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::inventory::model::{Cluster, Node};
 use crate::playbook::plan::ClusterPlan;
 use crate::report;
+use crate::step::ClusterState;
 use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::moosefs::tenant;
-use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
 /// Refuses plans whose label or storage class changes would leave files with fewer copies, unless
@@ -110,20 +110,15 @@ fn planned_tenant_classes<'a>(
 ) -> Vec<&'a str> {
     let changes_tenants =
         plans.iter().flat_map(|plan| &plan.hosts).any(|host| host.has_work_in_step("tenants"));
-    let client = cluster
-        .nodes_with_role(NodeRole::Client)
-        .next()
-        .and_then(|first| facts_of(state, &first.name));
-    let Some(facts) = client.filter(|_| changes_tenants) else { return Vec::new() };
-    let has = |directory: &String, class: &String| {
-        facts
-            .moosefs
-            .tenants
-            .as_ref()
-            .and_then(|directories| directories.get(directory))
-            .is_some_and(|dir| dir.class.as_ref() == Some(class))
+    if !changes_tenants {
+        return Vec::new();
+    }
+
+    let directories = tenant::observed_directories(cluster, state);
+    let has = |path: &String, class: &String| {
+        directories.and_then(|all| all.get(path)).is_some_and(|directory| directory.class == *class)
     };
-    let new = tenant::tenants_needing_update(cluster, facts, state).into_iter();
+    let new = tenant::tenants_needing_update(cluster, state).into_iter();
     new.filter_map(|tenant| tenant.class.as_ref().filter(|class| !has(&tenant.folder, class)))
         .map(String::as_str)
         .collect()

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::plural::format_count;
 use crate::report::{self, format, table};
@@ -113,7 +112,7 @@ pub fn print_settings<T>(
 ) -> Result<()> {
     let paths = files::parse_paths(&targets.paths)?;
     let cluster = context.load_cluster()?;
-    let all = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+    let all = files::read_in_session(context, &cluster, |files| {
         let entries = files::lookup_paths(files, &paths)?;
         let responses = paths.iter().zip(&entries).map(|(path, e)| {
             query(files, e.inode, targets.recursive)
@@ -168,13 +167,12 @@ pub fn print_settings<T>(
 pub fn change_settings(
     context: &CommandContext,
     targets: &PathTargetArgs,
-    need: RequiredAccess,
     apply: impl Fn(&mut FileSystemSession, Inode, bool) -> std::result::Result<SetOutcome, FilesError>,
 ) -> Result<()> {
     let paths = files::parse_paths(&targets.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    apply_to_paths(&mut operation, need, &paths, |files, entry| {
+    apply_to_paths(&mut operation, &paths, |files, _, entry| {
         apply(files, entry.inode, targets.recursive)
     })
 }
@@ -186,18 +184,19 @@ pub fn change_settings(
 /// "incomplete" error.
 pub fn apply_to_paths(
     operation: &mut Operation,
-    need: RequiredAccess,
     paths: &[Vec<u8>],
     apply: impl Fn(
         &mut FileSystemSession,
+        &[u8],
         &DirectoryEntry,
     ) -> std::result::Result<SetOutcome, FilesError>,
 ) -> Result<()> {
     operation.journal_start()?;
-    let result = files::with_operation_session(operation, need, |files| {
+    let result = files::with_operation_session(operation, |files| {
         let entries = files::lookup_paths(files, paths)?;
         let changed = paths.iter().zip(&entries).map(|(path, entry)| {
-            apply(files, entry).map_err(|error| explain_failed_change(files, path, entry, error))
+            apply(files, path, entry)
+                .map_err(|error| explain_failed_change(files, path, entry, error))
         });
         changed.collect::<Result<Vec<_>>>()
     });

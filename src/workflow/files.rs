@@ -1,9 +1,9 @@
-//! Opens a session with the active master for commands that work on paths, through a node that an
-//! export allows. The entry point is [`with_session`].
+//! Opens a session with the active master for commands that work on paths, through mfsctl's own
+//! export. The entry point is [`with_session`].
 //!
 //! Nothing is mounted. The session acts as root, like the tools on a client. It is closed at the
 //! end, and the master drops it by itself if mfsctl, the node or the connection dies. In session
-//! lists it has the mount point of the temporary mount for tenants, which `client list` and
+//! lists it has a mount point that `client list` and
 //! `status` know not to be a client's. The operator is prompted only between two sessions, because
 //! the master drops a client that is silent for ten seconds.
 
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
+use moosefs::protocol::SessionRights;
 use moosefs::protocol::files::{
     DirectoryEntry, FileSystemSession, FilesError, InodeKind, MasterStatus, SessionKind,
 };
@@ -25,7 +26,6 @@ use crate::engine::fleet::Fleet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fact::ha_agent::master_client_port;
 use crate::fact::journal::RunResult;
-use crate::files::access::{self, AccessRoute, RequiredAccess};
 use crate::files::path;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
 use crate::inventory::model::Cluster;
@@ -53,23 +53,8 @@ fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
             "the master: {error}: it is not known whether the change was made"
         ))
         .hint("check with `mfsctl status` whether the master answers; then run the command again"),
-        FilesError::Status(MasterStatus::NOTADMIN) => {
-            let refusal = missing_export_error(RequiredAccess::Admin);
-            if path.is_some() {
-                Error::new(refusal.kind, subject)
-                    .with_hints(refusal.hints.clone())
-                    .with_cause(refusal)
-            } else {
-                refusal
-            }
-        }
         FilesError::Status(status) => Error::failed(format!("{subject}: {error}"))
             .with_hints(hint_for_status(*status).map(str::to_owned)),
-        FilesError::ForbiddenByExport(_) => Error::failed(format!("{subject}: {error}"))
-            .hint("change or remove that option of the export of / in the inventory")
-            .hint(
-                "then run `mfsctl provision --only master-config,serving`, and this command again",
-            ),
         FilesError::InvalidName(_) | FilesError::Impossible(_) => Error::input(error.to_string()),
         FilesError::TooOld(_) => {
             Error::failed(format!("{error}: commands on files need a newer master"))
@@ -77,7 +62,7 @@ fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
     }
 }
 
-/// Returns where to find the cause of a refusal that no option of the export explains.
+/// Returns where to find the cause of a refusal by the master.
 pub fn hint_for_status(status: MasterStatus) -> Option<&'static str> {
     match status {
         MasterStatus::EPERM => Some(
@@ -91,33 +76,14 @@ pub fn hint_for_status(status: MasterStatus) -> Option<&'static str> {
     }
 }
 
-/// Returns the refusal for an access that no export allows, with the line to add to the inventory.
-fn missing_export_error(need: RequiredAccess) -> Error {
-    // Of two exports with the same permissions the master uses the first, whichever operations they
-    // disable.
-    let place = if need == RequiredAccess::Delete {
-        "as the first line under exports"
-    } else {
-        "under exports"
-    };
-    Error::new(ErrorKind::Refused, format!("no export allows a node to {}", need.description()))
-        .nothing_changed()
-        .hint(format!(
-            "add this {place} in the inventory, preferably for one node's address only: {}",
-            need.example_export()
-        ))
-        .hint("then run `mfsctl provision --only master-config,serving`, and this command again")
-}
-
 /// Runs read-only `work` in a session with the master, on new connections and without a journal
 /// entry.
 pub fn read_in_session<T>(
     context: &CommandContext,
     cluster: &Cluster,
-    need: RequiredAccess,
     work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
 ) -> Result<T> {
-    with_session(cluster, &mut context.fleet(cluster), need, work)
+    with_session(cluster, &mut context.fleet(cluster), work)
 }
 
 /// Runs `work` in a session with the master without prompting, and records the start and the end of
@@ -125,127 +91,118 @@ pub fn read_in_session<T>(
 pub fn change_in_session<T>(
     context: &CommandContext,
     cluster: &Cluster,
-    need: RequiredAccess,
     work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
 ) -> Result<T> {
     let mut operation = Operation::new(context, cluster)?;
     operation.journal_start()?;
-    let result = with_operation_session(&mut operation, need, work);
+    let result = with_operation_session(&mut operation, work);
     finish_file_change(&mut operation, result)
 }
 
 /// Runs `work` like [`with_session`], on the connections of an existing operation.
 pub fn with_operation_session<T>(
     operation: &mut Operation,
-    need: RequiredAccess,
     work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
 ) -> Result<T> {
-    with_session(operation.cluster, &mut operation.fleet, need, work)
+    with_session(operation.cluster, &mut operation.fleet, work)
 }
 
-/// Opens a session with the active master through the first node that has the access `need` and can
-/// connect, runs `work` in it, and closes it.
+/// Opens a session of the whole file system with the active master, runs `work` in it, and closes
+/// it.
 pub fn with_session<T>(
     cluster: &Cluster,
     fleet: &mut Fleet,
-    need: RequiredAccess,
     work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
 ) -> Result<T> {
-    let mut routes = access::find_access_routes(cluster, need);
-    if routes.is_empty() {
-        return Err(missing_export_error(need));
-    }
+    with_session_of_kind(cluster, fleet, SessionKind::Root, work)
+}
+
+/// Runs `work` like [`with_session`], in a session of the trash.
+pub fn with_trash_session<T>(
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
+) -> Result<T> {
+    with_session_of_kind(cluster, fleet, SessionKind::Meta, work)
+}
+
+/// Runs `work` in a session that goes through the first master that can connect to the virtual IP.
+fn with_session_of_kind<T>(
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    kind: SessionKind,
+    work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
+) -> Result<T> {
+    // Connecting to a master that is down takes ten seconds each time.
+    let mut masters = cluster.masters();
+    masters.sort_by_key(|master| fleet.slot(&master.name).transport().is_none());
 
     let connector = fleet.connector();
-    let host = cluster.vip.address.to_string();
+    let vip = cluster.vip.address.to_string();
     let mut reasons = Vec::new();
+    for master in masters {
+        let transport = fleet.slot(&master.name).connect(connector, master);
+        let stream = transport.and_then(|transport| {
+            transport.open_tcp(&vip, master_client_port(cluster), READ_TIMEOUT)
+        });
 
-    // Connecting to a node that is down takes ten seconds each time. So connected nodes come first,
-    // and if the first node is down, all others are tried in parallel.
-    routes.sort_by_key(|route| fleet.slot(&route.node.name).transport().is_none());
-    if let Some(error) = routes
-        .first()
-        .and_then(|route| fleet.slot(&route.node.name).connect(connector, route.node).err())
-    {
-        reasons.push(error.to_string());
-        let others = routes.iter().skip(1).map(|route| route.node.name.clone()).collect();
-        reasons.extend(
-            fleet
-                .query_hosts(&others, |_, _| Ok(()))
-                .into_values()
-                .filter_map(std::result::Result::err),
-        );
-        routes.retain(|route| fleet.slot(&route.node.name).transport().is_some());
-    }
-
-    for route in routes {
-        let node = route.node;
-        let transport = fleet.slot(&node.name).connect(connector, node);
-        let stream = match transport.and_then(|transport| {
-            transport.open_tcp(&host, master_client_port(cluster), READ_TIMEOUT)
-        }) {
-            Ok(stream) => stream,
-            Err(error) => {
-                reasons.push(error.to_string());
-                continue;
-            }
-        };
-
-        match open_session(stream, need, &route) {
-            Ok(mut files) => {
+        match stream.map(|stream| open_session(stream, kind, cluster)) {
+            Ok(Ok(Some(mut files))) => {
                 let result = work(&mut files);
                 files.close();
                 return result;
             }
-            Err(reason) => reasons.push(format!("{}: {reason}", node.name)),
+            Ok(Ok(None)) => return Err(missing_own_export_error()),
+            Ok(Err(error)) => reasons.push(format!("{}: {error}", master.name)),
+            Err(error) => reasons.push(error.to_string()),
         }
     }
 
-    Err(Error::failed(format!("no node could {}:\n  {}", need.description(), reasons.join("\n  ")))
-        .hint("`mfsctl status` shows whether the master answers")
-        .hint("`mfsctl provision` writes the inventory's exports on the masters"))
+    Err(Error::failed(format!("the file system cannot be opened:\n  {}", reasons.join("\n  ")))
+        .hint("`mfsctl status` shows whether the master answers"))
 }
 
-/// Registers a session on `stream` with the route's password, and verifies that the master grants
-/// the access `need`.
+/// Registers a session on `stream`. Returns `None` if the master lacks mfsctl's own export.
 fn open_session<'a>(
     stream: Box<dyn remote::TunnelStream + 'a>,
-    need: RequiredAccess,
-    route: &AccessRoute,
-) -> std::result::Result<FileSystemSession<'a>, String> {
-    let part = if need == RequiredAccess::Trash { SessionKind::Meta } else { SessionKind::Root };
-    let password = route.password.map(|p| p.expose());
-    let files =
-        FileSystemSession::open(stream, part, ADMIN_MOUNT, password).map_err(
-            |error| match error.status() {
-                Some(MasterStatus::EACCES | MasterStatus::ENOENT) => {
-                    "the master has no such export for this address".to_owned()
-                }
-                _ => error.to_string(),
-            },
-        )?;
+    kind: SessionKind,
+    cluster: &Cluster,
+) -> std::result::Result<Option<FileSystemSession<'a>>, FilesError> {
+    let password = cluster.admin_password();
+    let files = match FileSystemSession::open(stream, kind, ADMIN_MOUNT, Some(password.expose())) {
+        Err(FilesError::Status(MasterStatus::EACCES | MasterStatus::BADPASSWORD)) => {
+            return Ok(None);
+        }
+        opened => opened?,
+    };
 
-    if !need.is_met_by(files.rights()) {
-        files.close();
-        return Err("the master's export grants fewer permissions than the inventory's".to_owned());
+    // Without that export, one of the users' that needs no password may have admitted the session.
+    let SessionRights { write, root, admin } = files.rights();
+    if write && (kind == SessionKind::Meta || (root && admin)) {
+        return Ok(Some(files));
     }
-    Ok(files)
+    files.close();
+    Ok(None)
+}
+
+fn missing_own_export_error() -> Error {
+    Error::failed("the master lacks mfsctl's own export for this inventory")
+        .hint("after an update of mfsctl or a change of secrets, `mfsctl provision` adds it")
 }
 
 /// Returns the current time by the master's clock, which is the clock of deletion times in the
 /// trash.
 ///
-/// Masters before 3.0.117 do not report their time, so the clock of a node through which they are
-/// reached is used instead.
+/// Masters before 3.0.117 do not report their time, so the clock of the master through which they
+/// are reached is used instead.
 pub fn query_master_time(operation: &mut Operation) -> Result<ZonedDateTime> {
-    let master_clock_us = with_operation_session(operation, RequiredAccess::Trash, |files| {
-        Ok(files.query_master_report()?.info.clock_us)
-    })?;
     let Operation { cluster, fleet, .. } = operation;
+    let master_clock_us =
+        with_session(cluster, fleet, |files| Ok(files.query_master_report()?.info.clock_us))?;
     let node_clock = || {
-        access::find_access_routes(cluster, RequiredAccess::Trash).iter().find_map(|route| {
+        cluster.masters().into_iter().find_map(|master| {
             let output = fleet
-                .slot(&route.node.name)
+                .slot(&master.name)
                 .transport()?
                 .run(&CommandRequest::new(["date", "+%s"]))
                 .ok()?;
@@ -390,27 +347,21 @@ mod tests {
 
     /// One command may open several sessions.
     #[test]
-    fn unreachable_clients_are_tried_only_once() {
+    fn an_unreachable_master_is_tried_only_once() {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
-        for node in &cluster.nodes {
-            fake.host(&node.name)
-                .serve_tcp(9421, |requests| respond_to_frames(requests, registration_reply));
-        }
-
-        let off = ["node6", "node7"];
-        for node in off {
-            fake.host(node).set_down(Some(RemoteError::Unreachable {
-                node: node.to_owned(),
-                reason: "no route to host".to_owned(),
-            }));
-        }
+        fake.host("node2")
+            .serve_tcp(9421, |requests| respond_to_frames(requests, registration_reply));
+        fake.host("node1").set_down(Some(RemoteError::Unreachable {
+            node: "node1".to_owned(),
+            reason: "no route to host".to_owned(),
+        }));
 
         let mut fleet = Fleet::new(&cluster, &fake, 4);
         for _ in 0..3 {
-            with_session(&cluster, &mut fleet, RequiredAccess::Write, |_| Ok(())).unwrap();
+            with_session(&cluster, &mut fleet, |_| Ok(())).unwrap();
         }
-        assert_eq!(off.map(|node| fake.host(node).connection_count()), [1, 1]);
+        assert_eq!(fake.host("node1").connection_count(), 1);
     }
 
     #[test]
@@ -418,10 +369,6 @@ mod tests {
         let status = || FilesError::Status(MasterStatus::ENOENT);
         assert_eq!(Error::from(status()).message(), format!("the master: {}", status()));
         assert_eq!(error_with_path(b"/a", status()).message(), format!("/a: {}", status()));
-        assert_eq!(
-            error_with_path(b"/a", FilesError::Status(MasterStatus::NOTADMIN)).to_string(),
-            format!("/a: {}", missing_export_error(RequiredAccess::Admin))
-        );
         let closed = FilesError::Protocol(moosefs::protocol::ProtocolError::Closed {
             message: "FUSE_LOOKUP",
         });

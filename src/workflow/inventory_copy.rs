@@ -45,17 +45,29 @@ pub fn store_edited_inventory_copy(operation: &mut Operation) {
 
 fn store_copy_of(cluster: &Cluster, operation: &mut Operation) {
     let Some(text) = cluster.source.render_without_secrets() else { return };
-    let mut request = CommandRequest::new(["sh", "-c", STORE_SCRIPT, "mfsctl", INVENTORY_COPY]);
-    request.stdin = text.into_bytes();
+    let subject = "the copy of the inventory";
+    store_private_file(operation, nodes_with_copy(cluster), INVENTORY_COPY, &text, subject);
+}
 
-    for Node { name: node, .. } in nodes_with_copy(cluster) {
+/// Stores a file that only root can read on those of `nodes` that this run is connected to. A
+/// failure is a warning about `subject`.
+pub fn store_private_file<'a>(
+    operation: &mut Operation,
+    nodes: impl IntoIterator<Item = &'a Node>,
+    path: &str,
+    text: &str,
+    subject: &str,
+) {
+    let mut request = CommandRequest::new(["sh", "-c", STORE_SCRIPT, "mfsctl", path]);
+    request.stdin = text.into();
+
+    for Node { name: node, .. } in nodes {
         let reason = match operation.fleet.run_if_connected(node, &request) {
             Some(Ok(output)) if !output.success() => output.stderr_text().trim().to_owned(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(_)) | None => continue,
         };
-        let warning =
-            format!("warning: {node}: the copy of the inventory is not updated: {reason}");
+        let warning = format!("warning: {node}: {subject} is not updated: {reason}");
         operation.monitor.print_note(&warning);
     }
 }

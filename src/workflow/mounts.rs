@@ -52,7 +52,7 @@ pub fn ensure_no_renamed_tenant_directory(
 
 /// Queries the serving master for its client sessions. The error is the reason why it could not be
 /// queried.
-fn query_client_sessions(
+pub fn query_client_sessions(
     operation: &mut Operation,
     state: &ClusterState,
 ) -> std::result::Result<Vec<ClientSession>, String> {
@@ -154,6 +154,7 @@ mod tests {
             ..Tenant::default()
         };
         world.cluster.tenants.push(tenant);
+        world.facts_mut("node1").tenants.directories = Some([].into());
 
         let check = |world: &StepFixture, mut operation: Operation| {
             check_mounted_tenant_directories(&world.cluster, &world.state, || {

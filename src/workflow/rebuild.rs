@@ -59,14 +59,15 @@ pub fn apply_stages(
     })
 }
 
-/// Plans the provisioning of both masters, without the `skipped` stages.
+/// Plans the provisioning of both masters, without the `skipped` stages. It creates no tenant's
+/// directory, which may only be missing until a restore has finished.
 pub fn provision_masters_job<'a>(
     cluster: &'a Cluster,
     state: ClusterState,
     skipped: &[&str],
 ) -> Result<PlaybookJob<'a>> {
     let scope = PlanScope {
-        skip: skipped.iter().map(|stage| (*stage).to_owned()).collect(),
+        skip: skipped.iter().chain(&["tenants"]).map(|stage| (*stage).to_owned()).collect(),
         ..PlanScope::for_hosts(cluster.names_with_role(NodeRole::Master), &[])
     };
     PlaybookJob::new("provision", cluster, scope, RunOptions::default(), state)

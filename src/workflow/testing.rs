@@ -52,9 +52,11 @@ pub fn respond_to_frames(requests: &[u8], respond: impl Fn(u32, &[u8]) -> Vec<u8
 /// Returns a master's reply to a client that queries its version, registers a session or closes it.
 pub fn registration_reply(command: u32, payload: &[u8]) -> Vec<u8> {
     const GOODBYE: u8 = 6;
+    const ADMIN: u8 = 8;
     match command {
         10 => vec![0, 3, 0, 234],
-        400 => vec![0; if payload[64] == GOODBYE { 1 } else { 43 }],
+        400 if payload[64] == GOODBYE => vec![0],
+        400 => [&[0; 16][..], &[ADMIN], &[0; 26]].concat(),
         other => panic!("{other}"),
     }
 }

@@ -24,6 +24,8 @@ pub const COMMAND_LINES: &str = "provision --only names; adopt; status; top --on
                              remove a; trash list; trash restore /a; trash purge /a; trash empty \
                              --older-than 1d; file info /a; file check /a; file repair /a; dir \
                              info /a; snapshot create /a; snapshot list; snapshot remove /a; \
+                             snapshot rename /a b; export list; export add 10.45.0.99; export \
+                             remove 10.45.0.8; \
                              append-chunks /a /b; goal get /a; goal set 2 /a; class list; class \
                              create c A; class set 2 /a; trashtime get /a; trashtime set 1h /a; \
                              eattr get /a; eattr set noowner /a; eattr delete noowner /a; quota \
@@ -36,11 +38,11 @@ const LOCAL_COMMAND_LINES: &str = "inventory check; playbook list; lab list; doc
                                    completions bash; man pages; version";
 /// The commands with exit codes and formats of their own.
 const EXEMPT_COMMANDS: [&str; 4] = ["exporter", "exec", "ssh", "logs"];
-/// What `notify`, `tenant`, `quota` and `class` need in the inventory.
+/// What `notify`, `tenant` and `export` need in the inventory.
 const FURTHER_SETTINGS: &str = "notify: {webhook: {url: 'http://10.45.0.9/alerts'}}\n\
                                 tenants:\n  - {name: a, password: fake-password}\n\
-                                exports: [{network: 10.45.0.7, path: /, options: [rw, alldirs, \
-                                maproot=0, admin]}]\n";
+                                exports:\n  - {path: /, options: [rw, alldirs, maproot=0]}\n  - \
+                                {network: 10.45.0.8, path: /}\n";
 
 /// Raises SIGINT, once. The handlers run on this thread, so they have ended when this returns.
 pub fn interrupt_this_process() {
@@ -76,7 +78,7 @@ pub fn run(line: &str) -> String {
             line,
         );
     }
-    match ["notify", "tenant", "quota", "class"].iter().any(|name| line.contains(name)) {
+    match ["notify", "tenant", "export"].iter().any(|name| line.contains(name)) {
         true => {
             super::run_command_on(&format!("{}{FURTHER_SETTINGS}", super::cluster::INVENTORY), line)
         }

@@ -17,6 +17,7 @@ use mfsctl::fact::unmanaged::{RunningDaemon, UnmanagedMachine, discovery_probe, 
 use mfsctl::inventory::model::Cluster;
 use mfsctl::inventory::parse_inventory_text;
 use moosefs::protocol::ExportEntry;
+use node_files::moosefs::split_exports;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use remote::shell::shell_quote;
@@ -142,12 +143,13 @@ fn draft_inventory_text(files: &ConfigFiles, loaded: &LoadedConfig) -> (String, 
     (render_inventory(&draft, ["some-drbd-secret", "some-witness-secret"]), remarks)
 }
 
-/// Returns the files that `provision` writes to `/etc/mfs` on the old master.
+/// Returns the files that `provision` writes to `/etc/mfs` on the old master, without mfsctl's own
+/// exports.
 fn render_files(cluster: &Cluster) -> ConfigFiles {
     let files =
         render_planned_files(cluster, "old", &["master-config", "exports", "chunkserver-config"]);
     let by_name = |(path, content): (String, String)| {
-        Some((path.strip_prefix("/etc/mfs/")?.to_owned(), content))
+        Some((path.strip_prefix("/etc/mfs/")?.to_owned(), split_exports(&content).0.to_owned()))
     };
     files.into_iter().filter_map(by_name).collect()
 }

@@ -10,6 +10,9 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use mfsctl::inventory::parse_inventory_text;
+use mfsctl::inventory::password::format_export_option;
+use node_files::moosefs::OWN_EXPORTS_HEADING;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -39,18 +42,13 @@ pub struct MooseFsSandbox {
 }
 
 impl MooseFsSandbox {
-    /// Starts a cluster that exports the root with admin rights, and the trash.
+    /// Starts a cluster that exports the root and the trash. The tests' own mount has `admin`.
     pub fn start() -> Self {
-        Self::with_exports(
-            "* / rw,alldirs,admin,maproot=0:0\n* . rw\n",
-            "rw, alldirs, admin, maproot=0",
-            true,
-        )
+        Self::with_exports("* / rw,alldirs,admin,maproot=0:0\n* . rw\n")
     }
 
-    /// Starts a cluster whose master has `exports` as its `mfsexports.cfg`. The inventory exports
-    /// `/` with `root_options`, and the trash only with `has_trash_export`.
-    pub fn with_exports(exports: &str, root_options: &str, has_trash_export: bool) -> Self {
+    /// Starts a cluster whose `mfsexports.cfg` has `exports`, followed by mfsctl's own.
+    pub fn with_exports(exports: &str) -> Self {
         let dir = TempDir::new().unwrap();
         for key in ["host", "id"] {
             let file = dir.path().join(key);
@@ -63,7 +61,8 @@ impl MooseFsSandbox {
         }
 
         fs::copy(dir.path().join("id.pub"), dir.path().join("authorized")).unwrap();
-        fs::write(dir.path().join("mfsexports.cfg"), exports).unwrap();
+        let own = render_own_exports(&inventory_text(dir.path(), 1));
+        fs::write(dir.path().join("mfsexports.cfg"), [exports, &own].concat()).unwrap();
         let mut unshare = Command::new("unshare")
             .args(["--net", "--mount", "--pid", "--fork", "--kill-child", CLUSTER_SCRIPT])
             .args([dir.path(), &moosefs_install_dir()])
@@ -79,38 +78,18 @@ impl MooseFsSandbox {
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
         let init_pid = children.split_whitespace().next().unwrap().parse().unwrap();
         let cluster = Self { dir, unshare, init_pid };
-        cluster.write_inventory(root_options, has_trash_export);
+        cluster.write_inventory();
         cluster
     }
 
     /// Writes the inventory and the `known_hosts` file for this cluster.
-    fn write_inventory(&self, root_options: &str, trash: bool) {
-        let dir = self.dir.path().display();
+    fn write_inventory(&self) {
         let host = fs::read_to_string(self.dir.path().join("host.pub")).unwrap();
         let known: String =
             [11, 41, 42, 43, 44].map(|last| format!("172.31.0.{last} {host}")).concat();
         fs::write(self.dir.path().join("known_hosts"), known).unwrap();
 
-        let trash = if trash { "  - {network: \"*\", path: ., options: [rw]}\n" } else { "" };
-        let text = format!(
-            "name: files\n\
-             vip: 172.31.0.47\n\
-             masters: {{disk: /dev/vdb}}\n\
-             drbd: {{secret: some-drbd-secret}}\n\
-             moosefs: {{auth: test}}\n\
-             ha: {{witness_secret: some-witness-secret}}\n\
-             chunkservers: {{disks: [/mnt/mfs1]}}\n\
-             clients: {{mounts: [/mnt/mfs]}}\n\
-             exports:\n  - {{network: \"*\", path: /, options: [{root_options}]}}\n\
-             {trash}ssh: {{user: root, identity: {dir}/id, known_hosts: {dir}/known_hosts, netns: \
-             /proc/{pid}/ns/net}}\n\
-             nodes:\n  node1: {{address: 172.31.0.41, roles: [master, metalogger]}}\n  node2: \
-             {{address: 172.31.0.42, roles: [master, metalogger]}}\n\u{20} node3: {{address: \
-             172.31.0.43, roles: [chunkserver], disks: [{dir}/disk43]}}\n\u{20} node4: {{address: \
-             172.31.0.44, roles: [chunkserver], disks: [{dir}/disk44]}}\n\u{20} node6: {{address: \
-             172.31.0.11, roles: [client]}}\n",
-            pid = self.init_pid
-        );
+        let text = inventory_text(self.dir.path(), self.init_pid);
         fs::write(self.dir.path().join("inventory.yaml"), text).unwrap();
     }
 
@@ -243,6 +222,38 @@ impl MooseFsSandbox {
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
+}
+
+/// Returns the inventory of the cluster in `dir`, whose first process is `pid`.
+fn inventory_text(dir: &Path, pid: u32) -> String {
+    let dir = dir.display();
+    format!(
+        "name: files\n\
+             vip: 172.31.0.47\n\
+             masters: {{disk: /dev/vdb}}\n\
+             drbd: {{secret: some-drbd-secret}}\n\
+             moosefs: {{auth: test}}\n\
+             ha: {{witness_secret: some-witness-secret}}\n\
+             chunkservers: {{disks: [/mnt/mfs1]}}\n\
+             clients: {{mounts: [/mnt/mfs]}}\n\
+             ssh: {{user: root, identity: {dir}/id, known_hosts: {dir}/known_hosts, netns: \
+             /proc/{pid}/ns/net}}\n\
+             nodes:\n  node1: {{address: 172.31.0.41, roles: [master, metalogger]}}\n  node2: \
+             {{address: 172.31.0.42, roles: [master, metalogger]}}\n\u{20} node3: {{address: \
+             172.31.0.43, roles: [chunkserver], disks: [{dir}/disk43]}}\n\u{20} node4: {{address: \
+             172.31.0.44, roles: [chunkserver], disks: [{dir}/disk44]}}\n\u{20} node6: {{address: \
+             172.31.0.11, roles: [client]}}\n"
+    )
+}
+
+/// Returns the lines that `provision` writes for mfsctl's own access.
+fn render_own_exports(inventory: &str) -> String {
+    let cluster = parse_inventory_text("inventory.yaml", inventory).unwrap().cluster;
+    let lines = cluster.own_exports().into_iter().map(|export| {
+        let password = format_export_option(&export.password.unwrap());
+        format!("{}\t{}\t{},{password}\n", export.network, export.path, export.options.join(","))
+    });
+    OWN_EXPORTS_HEADING.to_owned() + &String::from_iter(lines)
 }
 
 impl Drop for MooseFsSandbox {

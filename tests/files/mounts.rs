@@ -51,7 +51,7 @@ fn every_form_of_a_mount_works_and_is_reported_as_healthy() {
          172.31.0.11 /données rw,alldirs,maproot=0:0,password=sesame\n\
          * . rw,md5pass={DIGEST}\n"
     );
-    let sandbox = MooseFsSandbox::with_exports(&exports, "rw, alldirs, maproot=0", true);
+    let sandbox = MooseFsSandbox::with_exports(&exports);
     let folder = "/données/R&D's #1;(a:b)";
     sandbox.run_shell(&format!("mkdir -p .{0}; touch .{0}/file", shell_quote(folder)));
 
@@ -117,7 +117,7 @@ fn restrictions_that_the_trash_inherits_from_defaults_have_no_effect() {
                    DEFAULTS rw,alldirs,mapall=5:5,disable=unlink:rename:move:readdir\n\
                    * /shared\n\
                    * .\n";
-    let sandbox = MooseFsSandbox::with_exports(exports, "rw, alldirs, maproot=0", true);
+    let sandbox = MooseFsSandbox::with_exports(exports);
     sandbox.run_shell(
         "mkdir -m 700 private; mkdir -m 777 shared; echo text | tee private/{kept,purged} shared/file
          rm private/*; cd ..; mkdir restricted meta

@@ -162,20 +162,25 @@ fn missing_chunks_of_deleted_files_are_reported_separately() {
 }
 
 #[test]
-fn missing_rights_name_the_export_to_add() {
-    let cluster = MooseFsSandbox::with_exports(
-        "* / rw,alldirs,maproot=0:0\n",
-        "rw, alldirs, maproot=0",
-        false,
-    );
-    cluster.run_shell("mkdir a");
-    cluster.run_ok(&["goal", "get", "/a"]);
-    let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
-    assert!(status == 3 && err.contains("path: ., options: [rw]"), "{err}");
-    let (status, _, err) = cluster.run_mfsctl(&["quota", "set", "/a", "--size", "1GiB"]);
-    assert!(status == 3 && err.contains("admin"), "{err}");
-    let (status, _, err) = cluster.run_mfsctl(&["eattr", "set", "immutable", "/a"]);
-    assert!(status == 3 && err.contains("admin"), "{err}");
+fn no_command_depends_on_the_users_exports() {
+    let restrictions = "mingoal=2,maxtrashtime=2d,disable=unlink:rmdir:snapshot";
+    let cluster =
+        MooseFsSandbox::with_exports(&format!("* / rw,mapall=1500:1500,{restrictions}\n"));
+    cluster.run_shell("mkdir a; echo x >a/f");
+
+    for line in [
+        "trash list",
+        "quota set /a --size 1GiB",
+        "goal set 1 /a --yes",
+        "trashtime set 3d /a",
+        "snapshot create /a --to /b",
+        "snapshot remove /b --yes",
+        "eattr set immutable /a/f",
+    ] {
+        cluster.run_ok(&Vec::from_iter(line.split(' ')));
+    }
+    assert!(!cluster.try_run_shell("rm a/f").status.success());
+    assert!(cluster.run_shell("mfscli -n -H 172.31.0.47 -SMS -p").contains("1500"));
 }
 
 #[test]
@@ -228,107 +233,16 @@ fn invalid_requests_are_rejected_with_their_reason() {
 }
 
 #[test]
-fn exports_missing_on_the_master_are_reported() {
-    let cluster = MooseFsSandbox::with_exports(
-        "* / rw,alldirs,maproot=0:0\n",
-        "rw, alldirs, admin, maproot=0",
-        true,
-    );
-    cluster.run_shell("mkdir a");
-    let (status, _, err) = cluster.run_mfsctl(&["quota", "set", "/a", "--size", "1GiB"]);
-    assert!(
-        status == 1
-            && err.contains("fewer permissions than the inventory's")
-            && err.contains("mfsctl provision"),
-        "{err}"
-    );
-    let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
-    assert!(status == 1 && err.contains("no such export for this address"), "{err}");
-}
-
-#[test]
-fn an_export_that_forbids_deletion_is_reported_before_a_snapshot_is_removed() {
-    let exports = "* / rw,alldirs,maproot=0:0,disable=unlink\n* . rw\n";
-    let cluster =
-        MooseFsSandbox::with_exports(exports, "rw, alldirs, maproot=0, disable=unlink", true);
-    cluster.run_shell("mkdir a; echo x >a/f");
-    cluster.run_ok(&["snapshot", "create", "/a", "--to", "/b"]);
-
-    let (status, _, err) = cluster.run_mfsctl(&["snapshot", "remove", "/b", "--yes"]);
-    assert!(
-        status == 3
-            && err.contains("neither disable=unlink nor disable=rmdir")
-            && err.contains("nothing was changed"),
-        "{err}"
-    );
-
-    // If the inventory lacks the option, the master reports it. Masters have this option since
-    // 3.0.112 and 4.21.
+fn a_master_without_mfsctls_own_export_is_reported() {
+    let cluster = MooseFsSandbox::with_exports("* / rw,alldirs,maproot=0:0\n");
     let inventory = cluster.dir().join("inventory.yaml");
     let text = std::fs::read_to_string(&inventory).unwrap();
-    std::fs::write(&inventory, text.replace(", disable=unlink", "")).unwrap();
+    std::fs::write(&inventory, text.replace("some-drbd-secret", "another-drbd-secret")).unwrap();
 
-    let (status, _, err) = cluster.run_mfsctl(&["snapshot", "remove", "/b", "--yes"]);
-    assert!(status == 1 && err.contains("fewer permissions than the inventory's"), "{err}");
-    assert_eq!(cluster.run_shell("cat b/f"), "x\n");
-}
-
-#[test]
-fn a_protected_export_is_opened_with_the_inventorys_password() {
-    let cluster = MooseFsSandbox::with_exports(
-        "172.31.0.47 / rw,alldirs,admin,maproot=0:0\n\
-         * . rw,password=other\n\
-         * / rw,alldirs,maproot=0:0\n",
-        "rw, alldirs, maproot=0",
-        true,
-    );
-    let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
-    assert!(status == 1 && err.contains("a password is needed"), "{err}");
-
-    let inventory = cluster.dir().join("inventory.yaml");
-    let text = std::fs::read_to_string(&inventory).unwrap();
-    std::fs::write(
-        &inventory,
-        text.replace("path: ., options: [rw]", "path: ., options: [rw], password: other"),
-    )
-    .unwrap();
-    cluster.run_ok(&["trash", "list"]);
-
-    let text = std::fs::read_to_string(&inventory).unwrap();
-    let digest = "password: md5 795f3202b17cb6bc3d4b771d8c6c9eaf";
-    std::fs::write(&inventory, text.replace("password: other", digest)).unwrap();
-    cluster.run_ok(&["trash", "list"]);
-
-    std::fs::write(&inventory, text.replace("password: other", "password: wrong")).unwrap();
-    let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
-    assert!(
-        status == 1 && err.contains("wrong password") && !err.contains("password: wrong"),
-        "{err}"
-    );
-}
-
-#[test]
-fn a_refusal_names_the_option_of_the_export_that_causes_it() {
-    let options = "mingoal=2,maxgoal=3,maxtrashtime=2d,disable=mkdir";
-    let exports = format!("* / rw,alldirs,maproot=0:0,{options}\n* . rw\n");
-    let cluster = MooseFsSandbox::with_exports(&exports, "rw, alldirs, maproot=0", true);
-    cluster.run_shell("echo x >a");
-
-    for (line, option) in [
-        ("trashtime set 3d /a", "the export has maxtrashtime=2d"),
-        ("trashtime set 3d /a --dry-run", "the export has maxtrashtime=2d"),
-        ("goal set 1 /a", "mingoal"),
-        ("goal set 4 /a", "maxgoal"),
-        ("snapshot create /a", "the export has disable=mkdir"),
-    ] {
-        let (status, _, err) = cluster.run_mfsctl(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(status, 1, "{line}: {err}");
-        assert!(err.contains(option), "{line}: {err}");
-        assert!(err.contains("option of the export of / in the inventory"), "{line}: {err}");
+    for line in ["goal get /", "trash list"] {
+        let (status, _, err) = cluster.run_mfsctl(&Vec::from_iter(line.split(' ')));
+        assert!(status == 1 && err.contains("`mfsctl provision` adds it"), "{line}: {err}");
     }
-
-    cluster.run_ok(&["trashtime", "set", "2d", "/a"]);
-    cluster.run_ok(&["goal", "set", "3", "/a"]);
 }
 
 #[test]

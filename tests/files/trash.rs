@@ -457,21 +457,35 @@ fn times_are_shown_as_understood_and_a_future_clock_time_purges_nothing() {
 }
 
 #[test]
-fn a_home_directory_is_restored_as_private_and_all_inferred_permissions_are_shown() {
+fn a_recreated_directory_is_private_to_the_owner_of_all_its_files_or_to_root() {
     let cluster = MooseFsSandbox::start();
     cluster.run_shell(
-        "mkdir -p home/user/mail team/plans; for file in home/user/{notes,mail/1} team/plans/1; do echo x >$file; done
-        chown -R 1000:1001 home/user team/plans; echo x >home/user/of-root; chmod 755 home; chmod 700 home/user; chmod 770 team
-        rm -r home/user team/plans",
+        "mkdir -p top/deep home/user/mail team/plans; chmod 770 team
+        for file in top/deep/1 home/user/{notes,mail/1} team/plans/1; do echo x >$file; done
+        chown -R 1000:1001 top home/user team/plans; echo x >home/user/of-root
+        rm -r top home/user team/plans",
     );
 
-    let (status, _, err) = cluster.run_mfsctl(&["trash", "restore", "/home/user", "/team/plans"]);
-    assert!(
-        status == 0 && err.contains("  0700 1000:1001 /home/user\n  0770 0:0 /team/plans\n"),
-        "{err}"
-    );
+    let (status, _, err) = cluster.run_mfsctl(&["trash", "restore", "/"]);
+
+    assert_eq!(status, 0, "{err}");
+    let listed = "  0700 0:0 /home/user\n  0700 1000:1001 /home/user/mail\n  \
+                  0700 1000:1001 /team/plans\n  0700 1000:1001 /top\n";
+    assert!(err.contains(listed), "{err}");
     assert_eq!(
-        cluster.run_shell("stat -c '%a %u' home/user home/user/mail team/plans"),
-        "700 1000\n700 1000\n770 0\n"
+        cluster.run_shell("stat -c '%a %u' top top/deep home/user home/user/mail team team/plans"),
+        "700 1000\n700 1000\n700 0\n700 1000\n770 0\n700 1000\n"
     );
+}
+
+#[test]
+fn the_master_never_recreates_a_directory_that_a_quota_has_refused() {
+    let cluster = MooseFsSandbox::start();
+    cluster.run_shell("mkdir -p q/private; touch q/other; echo x >q/private/file; rm -r q/private");
+    cluster.run_ok(&["quota", "set", "/q", "--inodes", "1"]);
+
+    let (status, _, err) = cluster.run_mfsctl(&["trash", "restore", "/q/private"]);
+
+    assert_eq!(status, 4, "{err}");
+    assert_eq!(cluster.run_shell("ls q"), "other\n");
 }

@@ -8,8 +8,9 @@ use crate::failover::{
 use crate::harness::{KERNEL_ENV_VAR, LabWorld};
 use crate::monitoring::{alerts, degraded_states, doctor, doctor_slow, logs_and_metrics, remedies};
 use crate::operations::{
-    access, local_users, chunk_mounts, chunkservers, closed_ports, cluster_commands, copy_jobs, file_commands, files, grow, instances,
-    job_commands, reboot, returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
+    access, chunk_mounts, chunkservers, closed_ports, cluster_commands, copy_jobs, file_commands,
+    files, grow, instances, job_commands, local_users, reboot, returning_nodes, scheduled_jobs,
+    secrets, start_stop, tenants,
 };
 use crate::platforms::{
     cgroup_v1, debian_11, lived_in, official_repository, routed_vip, selinux, servers, test_hosts,

@@ -73,9 +73,6 @@ fn all_scripts_pass_shellcheck() {
                 let parts = ["mfs-mounted.sh", "mfs-reconnects.sh", &name];
                 assert_script_is_clean(&name, &parts.map(read).concat())
             }
-            "mfs-tenants.sh" => {
-                assert_script_is_clean(&name, &["mfs-reconnects.sh", &name].map(read).concat())
-            }
             "mfs-unmount.sh" => {
                 assert_script_is_clean(&name, &[mounted.as_str(), &read(&name)].concat())
             }

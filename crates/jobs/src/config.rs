@@ -1,6 +1,6 @@
 //! The configuration that mfsctl writes for the jobs of a node. The main type is [`JobsConfig`].
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -35,9 +35,6 @@ pub struct JobsConfig {
     /// The password of the export through which snapshots are made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub export_password: Option<String>,
-    /// The password for a connection from the virtual IP, if it differs from `export_password`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub vip_export_password: Option<String>,
     /// The commands of this node's copy jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_commands: Vec<CopyCommand>,
@@ -55,12 +52,6 @@ pub struct CopyCommand {
 }
 
 impl JobsConfig {
-    /// Returns the password of the export that admits a connection from `source`.
-    pub fn export_password_for(&self, source: IpAddr) -> Option<&str> {
-        let of_vip = self.vip_export_password.as_deref().filter(|_| source == self.vip);
-        of_vip.or(self.export_password.as_deref())
-    }
-
     pub fn is_master(&self) -> bool {
         self.members.iter().any(|member| member.is_master && member.name == self.node)
     }

@@ -67,10 +67,17 @@ declare_files! {
     MOUNT_GUARD_UNIT_FILE = "/etc/systemd/system/mfs-mount-guard.service", Clients, Text, WithCluster;
     /// The mount points that it guards, one per line.
     GUARDED_MOUNTS = "/etc/mfs/guarded-mounts", Clients, Text, WithCluster;
-    /// Holds the temporary mount through which mfsctl creates the tenants' directories.
-    ADMIN_DIR = "/run/mfsctl-admin", Clients, Tree, WithHa;
-    /// That mount, whose name marks a session as mfsctl's own.
-    ADMIN_MOUNT = "/run/mfsctl-admin/mnt", Clients, Special, WithHa;
-    /// The tenants' directories that have been created, one per line.
+    /// The mount point that marks a session as mfsctl's own. Nothing is mounted there.
+    ADMIN_MOUNT = "/run/mfsctl-admin/mnt", Masters, Special, WithHa;
+    /// The tenants' directories that mfsctl 1 has created, one per line. It is no longer read.
     TENANTS_STAMP = "/var/lib/mfsctl/tenants", Clients, Secret, WithCluster;
+}
+
+/// The line of [`EXPORTS_CFG`] that mfsctl's own exports follow.
+pub const OWN_EXPORTS_HEADING: &str =
+    "# mfsctl's own access, for the file commands, the jobs and the tenants.\n";
+
+/// Splits the text of [`EXPORTS_CFG`] into the users' exports and mfsctl's own.
+pub fn split_exports(text: &str) -> (&str, &str) {
+    text.split_once(OWN_EXPORTS_HEADING).unwrap_or((text, ""))
 }

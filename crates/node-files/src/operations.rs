@@ -5,6 +5,8 @@ declare_files! {
     STATE_DIR = "/var/lib/mfsctl", All, Directory, WithData;
     /// The inventory without its secrets, on the masters and the nodes with backups.
     INVENTORY_COPY = "/var/lib/mfsctl/inventory.yaml", All, Secret, WithHa;
+    /// `SALT DIGEST` for each secret that `rotate-secrets` has replaced.
+    RETIRED_SECRETS = "/var/lib/mfsctl/retired-secrets", Masters, Secret, WithHa;
     /// One marker for each piece of pending work, such as a reload.
     PENDING_DIR = "/var/lib/mfsctl/pending", All, Tree, WithHa;
     /// The progress of a rolling reboot.

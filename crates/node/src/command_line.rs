@@ -12,6 +12,8 @@ pub enum NodeCommand {
     Agent(AgentCommand),
     Step(StepCommand),
     Master(MasterCommand),
+    Protect,
+    Tenants,
 }
 
 /// A command for any node, which needs no `/etc/mfs-ha.conf`.
@@ -189,6 +191,8 @@ const COMMANDS: &[(&str, NodeCommand)] = &[
     ("prove", NodeCommand::Master(MasterCommand::Prove)),
     ("trial", NodeCommand::Master(MasterCommand::Trial)),
     ("view", NodeCommand::Master(MasterCommand::View)),
+    ("protect", NodeCommand::Protect),
+    ("tenants", NodeCommand::Tenants),
 ];
 
 impl NodeCommand {
@@ -208,7 +212,9 @@ impl NodeCommand {
                 command,
                 StartCommand::BeforeMaster | StartCommand::ExecMaster | StartCommand::WarmStandby
             ),
-            Self::General(_) | Self::Step(_) | Self::Master(_) => false,
+            Self::General(_) | Self::Step(_) | Self::Master(_) | Self::Protect | Self::Tenants => {
+                false
+            }
         }
     }
 }
@@ -245,6 +251,7 @@ mod tests {
         "maintenance",
         "metadata",
         "probe-address",
+        "protect",
         "witness",
         "help",
         "-h",

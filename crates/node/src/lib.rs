@@ -133,6 +133,12 @@ pub fn main() -> ExitCode {
         Some(NodeCommand::Master(command)) => {
             on_master(&|settings| commands::run_master_command(settings, command, args))
         }
+        Some(NodeCommand::Protect) => {
+            on_master(&|settings| tools::protect::run_protect_command(settings, args))
+        }
+        Some(NodeCommand::Tenants) => {
+            on_master(&|settings| tools::tenants::run_tenants_command(settings, args))
+        }
         None => on_master(&|_| {
             let _ = write!(std::io::stderr(), "{USAGE}");
             ExitCode::from(64)

@@ -393,7 +393,8 @@ impl<'a> ConversionRun<'_, 'a> {
         let is_complete = verifier.restored_nodes.is_empty();
         let hosts = (!is_complete).then(|| &cluster.all_names() - &verifier.restored_nodes);
         let scope = PlanScope { hosts, ..PlanScope::default() };
-        let options = RunOptions { defers_remounts: true, ..RunOptions::default() };
+        let options =
+            RunOptions { defers_remounts: true, keeps_root_mode: true, ..RunOptions::default() };
         let mut failures =
             apply_stages_with(self.operation, "provision", scope, options, &mut self.results)?;
         if failures.is_empty() && is_complete {

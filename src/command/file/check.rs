@@ -10,7 +10,6 @@ use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::plural::format_count;
 use crate::report::{self, format};
@@ -71,62 +70,60 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     let mut unlisted = 0;
     let mut missing_in_deleted = 0;
     let Operation { fleet, monitor, interrupt, .. } = &mut operation;
-    let (mut damaged, counts) =
-        files::with_session(&cluster, fleet, RequiredAccess::Read, |files| {
-            if paths.is_empty() {
-                let (damaged, chunks) = query_damaged_files(files)?;
-                let missing = files.query_master_report()?.chunks.all.missing;
-                unlisted =
-                    if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
-                return Ok((damaged, None));
+    let (mut damaged, counts) = files::with_session(&cluster, fleet, |files| {
+        if paths.is_empty() {
+            let (damaged, chunks) = query_damaged_files(files)?;
+            let missing = files.query_master_report()?.chunks.all.missing;
+            unlisted = if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
+            return Ok((damaged, None));
+        }
+
+        let entries = files::lookup_paths(files, &paths)?;
+        let mut damaged = Vec::new();
+        let mut sum = CopyHistogram::default();
+        let mut files_checked = 0_u64;
+        let mut total_files = 0_u64;
+        for directory in entries.iter().filter(|entry| entry.attr.is_directory()) {
+            total_files += u64::from(files.query_stats(directory.inode)?.files);
+        }
+        for (path, entry) in paths.iter().zip(entries) {
+            if !entry.attr.is_directory() {
+                tally_chunk_copies(
+                    files,
+                    vec![(path.clone(), entry.inode)],
+                    &mut damaged,
+                    &mut sum,
+                )?;
+                continue;
             }
 
-            let entries = files::lookup_paths(files, &paths)?;
-            let mut damaged = Vec::new();
-            let mut sum = CopyHistogram::default();
-            let mut files_checked = 0_u64;
-            let mut total_files = 0_u64;
-            for directory in entries.iter().filter(|entry| entry.attr.is_directory()) {
-                total_files += u64::from(files.query_stats(directory.inode)?.files);
-            }
-            for (path, entry) in paths.iter().zip(entries) {
-                if !entry.attr.is_directory() {
-                    tally_chunk_copies(
-                        files,
-                        vec![(path.clone(), entry.inode)],
-                        &mut damaged,
-                        &mut sum,
-                    )?;
-                    continue;
+            files.walk_tree(entry.inode, &mut |files, batch| {
+                let batch: Vec<_> = batch
+                    .into_iter()
+                    .filter(|(_, e)| e.attr.is_file())
+                    .map(|(relative_path, e)| (path::join_path(path, &relative_path), e.inode))
+                    .collect();
+                files_checked += batch.len() as u64;
+                tally_chunk_copies(files, batch, &mut damaged, &mut sum)?;
+                files::show_file_progress(
+                    monitor,
+                    "checking",
+                    files_checked as f64 / total_files.max(1) as f64,
+                    format_count(format::format_number(files_checked), "file"),
+                );
+                if interrupt.is_requested() {
+                    Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"))
+                } else {
+                    Ok(())
                 }
+            })?;
+        }
 
-                files.walk_tree(entry.inode, &mut |files, batch| {
-                    let batch: Vec<_> = batch
-                        .into_iter()
-                        .filter(|(_, e)| e.attr.is_file())
-                        .map(|(relative_path, e)| (path::join_path(path, &relative_path), e.inode))
-                        .collect();
-                    files_checked += batch.len() as u64;
-                    tally_chunk_copies(files, batch, &mut damaged, &mut sum)?;
-                    files::show_file_progress(
-                        monitor,
-                        "checking",
-                        files_checked as f64 / total_files.max(1) as f64,
-                        format_count(format::format_number(files_checked), "file"),
-                    );
-                    if interrupt.is_requested() {
-                        Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"))
-                    } else {
-                        Ok(())
-                    }
-                })?;
-            }
-
-            if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
-                missing_in_deleted = files.query_master_report()?.chunks.all.missing;
-            }
-            Ok((damaged, Some(sum)))
-        })?;
+        if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
+            missing_in_deleted = files.query_master_report()?.chunks.all.missing;
+        }
+        Ok((damaged, Some(sum)))
+    })?;
 
     damaged.sort();
     print_damaged_files(context, &cluster.name, &damaged, counts.as_ref());

@@ -8,7 +8,6 @@ use super::compare::{ComparedFile, Comparison, ComparisonTotals, FileQueue, comp
 use super::differences::DifferenceReport;
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::plural::format_count;
 use crate::report::{self, format};
@@ -25,7 +24,7 @@ pub fn run_comparison(context: &CommandContext, args: &FileCheckArgs) -> Result<
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
 
-    let queue = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+    let queue = files::with_operation_session(&mut operation, |files| {
         FileQueue::below_paths(files, &paths)
     })?;
     let comparison = compare_replicas(&mut operation, queue, &[])?;

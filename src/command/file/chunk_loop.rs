@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use moosefs::protocol::MasterReport;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::plural::format_count;
 use crate::report;
 use crate::workflow::files;
@@ -66,7 +65,7 @@ pub fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
 /// Returns the time at which the master's last chunk loop ended, and the timeout for two more
 /// loops.
 fn query_last_chunk_loop(operation: &mut Operation) -> Result<(Option<u32>, Duration)> {
-    files::with_operation_session(operation, RequiredAccess::Read, |files| {
+    files::with_operation_session(operation, |files| {
         let master_report = files.query_master_report()?;
         Ok((
             master_report.optional_stats.chunk_loop.and_then(|l| l.ended),

@@ -7,7 +7,6 @@ use moosefs::protocol::files::{ChunkPosition, FileSystemSession, Inode, ROOT_INO
 
 use super::compare::Comparison;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::plural::format_count;
 use crate::report::{self, format};
@@ -46,7 +45,7 @@ impl ChunkUsers {
     pub fn search_file_system(&mut self, operation: &mut Operation) -> Result<BTreeSet<Vec<u8>>> {
         let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
         let mut found = BTreeSet::new();
-        let searched = files::with_session(cluster, fleet, RequiredAccess::Read, |session| {
+        let searched = files::with_session(cluster, fleet, |session| {
             let total = f64::from(session.query_stats(ROOT_INODE)?.files.max(1));
             let mut done = 0;
 
@@ -116,7 +115,7 @@ impl ChunkUsers {
         let paths = BTreeMap::from_iter(users.flat_map(|(_, users)| users));
         let positions = Vec::from_iter(paths.keys().map(|position| **position));
 
-        let written = files::with_operation_session(operation, RequiredAccess::Write, |session| {
+        let written = files::with_operation_session(operation, |session| {
             let unlocked = session.wait_until_unlocked(&positions)?;
             let chunks = session.query_chunks(&positions)?;
 

@@ -22,7 +22,6 @@ use self::evidence::{Evidence, Verdict};
 use super::repair_preflight::find_unavailable_storage;
 use super::repair_targets::RepairTarget;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::health::repair::reasons_chunks_may_return;
 use crate::plural::format_count;
 use crate::report::format;
@@ -233,7 +232,7 @@ impl ComparisonRun<'_, '_> {
         work: impl FnOnce(&mut FileSystemSession) -> Result<T>,
     ) -> Result<T> {
         self.ensure_not_interrupted()?;
-        files::with_operation_session(self.operation, RequiredAccess::Read, work)
+        files::with_operation_session(self.operation, work)
     }
 
     fn ensure_not_interrupted(&self) -> Result<()> {

@@ -21,7 +21,6 @@ use super::repair_targets::{RepairTarget, find_named_files};
 use super::replicas::{chunkserver_at, is_intact, parse_id_and_version, set_aside_on_node};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::model::Cluster;
@@ -40,8 +39,7 @@ pub fn run_repair_with_keep(context: &CommandContext, args: &FileRepairArgs) -> 
     ensure_chunkservers_exist(&cluster, &args.keep)?;
 
     let operation = &mut Operation::new(context, &cluster)?;
-    let access = if args.dry_run { RequiredAccess::Read } else { RequiredAccess::Write };
-    let queue = files::with_operation_session(operation, access, |files| {
+    let queue = files::with_operation_session(operation, |files| {
         if args.all {
             FileQueue::below_paths(files, &[b"/".to_vec()])
         } else {
@@ -266,7 +264,7 @@ fn next_restart(
 }
 
 fn count_endangered_chunks(operation: &mut Operation) -> Result<u64> {
-    files::with_operation_session(operation, RequiredAccess::Read, |files| {
+    files::with_operation_session(operation, |files| {
         Ok(files.query_master_report()?.chunks.all.endangered)
     })
 }

@@ -22,7 +22,6 @@ use super::repair_targets::{
 use super::replicas::{RemainingReplicas, ReplicaFile, recover_on_node};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::plural::format_count;
 use crate::report;
@@ -123,16 +122,15 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     let paths = files::parse_paths(&args.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (unknown_servers, named) =
-        files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-            let unknown_servers = check_chunkservers_available(
-                &cluster,
-                files,
-                &args.without,
-                RepairProgress::NotStarted,
-            )?;
-            Ok((unknown_servers, find_named_files(files, &paths)?))
-        })?;
+    let (unknown_servers, named) = files::with_operation_session(&mut operation, |files| {
+        let unknown_servers = check_chunkservers_available(
+            &cluster,
+            files,
+            &args.without,
+            RepairProgress::NotStarted,
+        )?;
+        Ok((unknown_servers, find_named_files(files, &paths)?))
+    })?;
     let targets = if args.all { find_all_damaged_files(&mut operation)? } else { named };
 
     let damaged = find_lasting_damage(&mut operation, args, &targets, &unknown_servers)?;
@@ -201,9 +199,7 @@ fn find_lasting_damage(
     unknown_servers: &[(Ipv4Addr, u16)],
 ) -> Result<Vec<DamagedFile>> {
     let find_damage = |operation: &mut Operation| {
-        files::with_operation_session(operation, RequiredAccess::Read, |files| {
-            find_unreadable_chunks(files, targets)
-        })
+        files::with_operation_session(operation, |files| find_unreadable_chunks(files, targets))
     };
 
     let damaged = find_damage(operation)?;
@@ -286,7 +282,7 @@ fn save_and_recover(
     let cluster = operation.cluster;
     let observe = |operation: &mut Operation| {
         check_disks_available(operation, unknown_servers, dead, RepairProgress::Partial)?;
-        files::with_operation_session(operation, RequiredAccess::Write, |files| {
+        files::with_operation_session(operation, |files| {
             check_chunkservers_available(cluster, files, dead, RepairProgress::Partial)?;
             let unreadable =
                 find_unreadable_chunks(files, targets)?.into_iter().flat_map(|(_, chunks)| chunks);
@@ -371,14 +367,13 @@ fn repair_until_readable(
         let progress = if untouched { RepairProgress::NotStarted } else { RepairProgress::Partial };
         check_disks_available(operation, unknown_servers, dead, progress)?;
 
-        let still_damaged =
-            files::with_operation_session(operation, RequiredAccess::Write, |files| {
-                check_chunkservers_available(cluster, files, dead, progress)?;
-                for (target, sum) in targets.iter().zip(&mut repaired_files) {
-                    sum.add_attempt(repair_as_planned(files, plan, target)?);
-                }
-                find_unreadable_chunks(files, targets)
-            })?;
+        let still_damaged = files::with_operation_session(operation, |files| {
+            check_chunkservers_available(cluster, files, dead, progress)?;
+            for (target, sum) in targets.iter().zip(&mut repaired_files) {
+                sum.add_attempt(repair_as_planned(files, plan, target)?);
+            }
+            find_unreadable_chunks(files, targets)
+        })?;
         let chunks: usize = still_damaged.iter().map(|(_, chunks)| chunks.len()).sum();
 
         if chunks == 0 {

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use moosefs::protocol::files::FileSystemSession;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::health::repair::{
     describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers,
 };
@@ -51,9 +50,8 @@ pub fn check_disks_available(
 /// Describes each chunkserver and disk that may hold chunks that the master cannot see, except those
 /// in `dead`.
 pub fn find_unavailable_storage(operation: &mut Operation, dead: &[String]) -> Result<Vec<String>> {
-    let master_report = files::with_operation_session(operation, RequiredAccess::Read, |files| {
-        Ok(files.query_master_report()?)
-    })?;
+    let master_report =
+        files::with_operation_session(operation, |files| Ok(files.query_master_report()?))?;
     let mut reasons = reasons_chunks_may_return(operation.cluster, &master_report, dead);
 
     let unknown_servers = unlisted_chunkservers(operation.cluster, &master_report);

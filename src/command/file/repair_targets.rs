@@ -8,10 +8,9 @@ use moosefs::protocol::files::{CHUNK_SIZE, ChunkCopies, FileSystemSession, Inode
 
 use crate::engine::interrupt::InterruptFlag;
 use crate::error::{Error, Result};
-use crate::files::access::{RequiredAccess, find_access_routes};
 use crate::files::path;
 use crate::plural::format_count;
-use crate::report::{self, format};
+use crate::report::format;
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
 
@@ -49,16 +48,15 @@ pub fn find_named_files(
 /// Returns every file with a missing chunk. That includes deleted files, whose chunks the master
 /// counts as missing too.
 pub fn find_all_damaged_files(operation: &mut Operation) -> Result<Vec<RepairTarget>> {
-    let master_report = files::with_operation_session(operation, RequiredAccess::Read, |files| {
-        Ok(files.query_master_report()?)
-    })?;
+    let master_report =
+        files::with_operation_session(operation, |files| Ok(files.query_master_report()?))?;
     if master_report.chunks.all.missing == 0 {
         return Ok(Vec::new());
     }
     let deleted = list_deleted_files(operation)?;
 
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
-    files::with_session(cluster, fleet, RequiredAccess::Read, |files| {
+    files::with_session(cluster, fleet, |files| {
         let mut damaged = filter_damaged(files, &deleted)?;
         let root = files.lookup_path(b"/")?.inode;
         let total = files.query_stats(root)?.files.max(1);
@@ -85,14 +83,7 @@ pub fn find_all_damaged_files(operation: &mut Operation) -> Result<Vec<RepairTar
 /// Returns the files that are in the trash, or deleted but still open.
 fn list_deleted_files(operation: &mut Operation) -> Result<Vec<Inode>> {
     let Operation { cluster, fleet, interrupt, .. } = operation;
-    if find_access_routes(cluster, RequiredAccess::Trash).is_empty() {
-        report::print_message(
-            "warning: deleted files are not checked, because no export allows access to the trash",
-        );
-        return Ok(Vec::new());
-    }
-
-    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+    files::with_trash_session(cluster, fleet, |files| {
         let trash = files
             .list_trash(&mut |_, _| ensure_not_interrupted(interrupt))?
             .into_iter()

@@ -7,7 +7,6 @@ use serde_json::json;
 use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
-use crate::files::access::RequiredAccess;
 use crate::health::preflight::classes;
 use crate::inventory::value::duration::{HOUR, LONG_TERM};
 use crate::plural::format_count;
@@ -82,16 +81,14 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let master_report =
-        files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| {
-            Ok(files.query_master_report()?)
-        })?;
+        files::with_operation_session(&mut operation, |files| Ok(files.query_master_report()?))?;
     ensure_passed_or_accepted(
         &classes::check_new_class_labels(&class.clone().into(), &master_report.chunkservers),
         &accepted,
     )?;
     operation.journal_start()?;
 
-    let created = files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| {
+    let created = files::with_operation_session(&mut operation, |files| {
         files.create_class(&class).map_err(|error| match error.status() {
             Some(MasterStatus::CLASSEXISTS) => Error::new(
                 ErrorKind::Refused,
@@ -174,6 +171,7 @@ fn parse_class_definition(args: &ClassCreateArgs) -> Result<NewStorageClass> {
     };
     let create_on = args.create.as_ref().map(copies).transpose()?;
     Ok(NewStorageClass {
+        archive_min_bytes: 0,
         name: args.name.clone(),
         create_on,
         keep_on: copies(&args.labels)?,

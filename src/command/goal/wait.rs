@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use moosefs::protocol::files::{CopyHistogram, DirectoryEntry, FileSystemSession, Inode};
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::plural::{format_all, format_count};
 use crate::report::{self, format};
 use crate::workflow::files;
@@ -28,9 +27,8 @@ const FAILOVER_GRACE_PERIOD: Duration = Duration::from_secs(900);
 /// Shows a progress bar until every chunk below `paths` has at least `copies` copies. The wait
 /// survives a failover, and ends with an error if chunks are lost.
 pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8) -> Result<()> {
-    let entries = files::with_operation_session(operation, RequiredAccess::Read, |files| {
-        files::lookup_paths(files, paths)
-    })?;
+    let entries =
+        files::with_operation_session(operation, |files| files::lookup_paths(files, paths))?;
 
     // The number of chunks with too few copies at the last plausible count, and since when the
     // counts have not been plausible.
@@ -123,7 +121,7 @@ fn count_copies_in_trees(
     entries: &[DirectoryEntry],
 ) -> Result<CopyHistogram> {
     let Operation { cluster, fleet, interrupt, .. } = operation;
-    files::with_session(cluster, fleet, RequiredAccess::Read, |files| {
+    files::with_session(cluster, fleet, |files| {
         let mut sum = CopyHistogram::default();
         for entry in entries {
             if !entry.attr.is_directory() {
@@ -185,12 +183,11 @@ mod tests {
     /// Waits for two copies against a fake master. Each element of `samples` is one count: the
     /// numbers of chunks with zero, one and two copies.
     fn wait_with_counts(samples: &'static [[u32; 3]]) -> Result<()> {
-        let mut cluster = reference_cluster();
+        let cluster = reference_cluster();
         let fake = FakeConnector::new();
-        cluster.exports[0].network = "172.16.0.11".to_owned();
         let next_sample = AtomicUsize::new(0);
         let file = [&[0, 0x11, 0xA4][..], &[0; 32]].concat();
-        fake.host("node6").serve_tcp(9421, move |request| {
+        fake.host("node1").serve_tcp(9421, move |request| {
             respond_to_frames(request, |command, payload| match command {
                 408 => [&payload[..4], &[0, 0x21, 0xED], &[0; 32]].concat(),
                 406 => [&payload[..4], &[0, 0, 0, 5], file.as_slice()].concat(),

@@ -12,7 +12,9 @@ use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
 use crate::inventory::parse_inventory_text;
 use crate::inventory::secret::Secret;
-use crate::inventory::starter::{DEFAULT_VIP_NAME, StarterInventory, StarterNode, generate_secret};
+use crate::inventory::starter::{
+    DEFAULT_VIP_NAME, StarterInventory, StarterNode, generate_starter_secrets,
+};
 use crate::inventory::workstation::STDIN;
 use crate::report;
 use crate::report::mask::SecretMasker;
@@ -45,7 +47,7 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
         ));
     }
 
-    let secrets = [generate_secret(), generate_secret(), generate_secret()];
+    let secrets = generate_starter_secrets();
     let text = starter.render(&secrets);
     let name = path.display().to_string();
     let parsed = parse_inventory_text(&name, &text);

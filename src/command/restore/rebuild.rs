@@ -185,6 +185,7 @@ fn confirm_rebuild(
     let provision =
         rebuild::provision_masters_job(cluster, state.clone(), &STAGES_SKIPPED_BEFORE_RESTORE)?;
     change::ensure_no_downgrade(operation, state, &[&provision.plan])?;
+    crate::workflow::access::ensure_exports_stay_as_wide(cluster, state, &[&provision.plan])?;
     if args.dry_run {
         return Ok(None);
     }

@@ -186,8 +186,8 @@ impl SecretRotationDraft {
 
         let path = self.path.display();
         report::print_message(&format!(
-            "the new secrets are in {path}: `mfsctl provision` with an older copy of that file \
-             restores the old secrets"
+            "the new secrets are in {path}: give them to everyone who runs mfsctl, because \
+             older copies are refused"
         ));
         Ok(())
     }

@@ -21,6 +21,7 @@ use crate::step::config::fstab::is_same_mount_point;
 use crate::step::moosefs::chunk_mounts;
 use crate::step::moosefs::departure::{self, DepartureRequest};
 use crate::step::{self, ClusterState, RunOptions};
+use crate::workflow::access::{AccessConsent, ensure_nobody_is_locked_out};
 use crate::workflow::change::{
     ensure_no_downgrade, ensure_no_refused_or_unknown_hosts, secret_replacement_warning,
 };
@@ -197,6 +198,7 @@ fn check_addition_plans(
         unreachable_master_hint(cluster, plans, &node.name).into_iter().fold(error, Error::hint)
     })?;
     ensure_changed_vip_is_free(operation, state, &all)?;
+    ensure_nobody_is_locked_out(operation, cluster, state, &all, &AccessConsent::default())?;
 
     if let Some(warning) = plans.iter().find_map(|plan| secret_replacement_warning(cluster, plan)) {
         operation.monitor.print_note(&warning);

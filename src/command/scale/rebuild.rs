@@ -48,6 +48,7 @@ pub fn rebuild_node(context: &CommandContext, args: &NodeRebuildArgs) -> Result<
 
     let provision = rebuild::provision_masters_job(&cluster, state.clone(), &[])?;
     change::ensure_no_downgrade(&operation, &state, &[&provision.plan])?;
+    crate::workflow::access::ensure_exports_stay_as_wide(&cluster, &state, &[&provision.plan])?;
     if !erases {
         return provision_only(&mut operation, args, provision);
     }

@@ -1,40 +1,35 @@
 //! `mfsctl tenant add`: adds a tenant to the inventory and provisions it. The entry point is
 //! [`run_tenant_add`].
 
-use moosefs::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, InodeAttributes, MasterStatus, QuotaState,
-    StoragePolicy, WRITE_QUOTA_RESERVE,
-};
+use moosefs::protocol::files::{FileSystemSession, QuotaState, WRITE_QUOTA_RESERVE};
 
-use super::draft::{self, TenantDraft, format_yaml_scalar};
+use super::draft;
 use super::nodes_affected_by_tenant;
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run;
 use crate::error::{Error, ErrorKind, Result};
-use crate::fact::moosefs::TenantDir;
-use crate::files::access::RequiredAccess;
 use crate::health::preflight::classes::STORAGE_CLASSES_CHECK;
 use crate::health::{clients, tenants};
+use crate::inventory::edit::format_yaml_scalar;
 use crate::inventory::model::{Cluster, Tenant};
 use crate::playbook::plan::PlanScope;
 use crate::report::{self, format};
-use crate::step::moosefs::tenant::{
-    directory_matches_tenant, distrust_stamp, expected_directory_mode,
-};
-use crate::step::{ClusterState, RunOptions};
+use crate::step::RunOptions;
+use crate::workflow::access::{ACCESS_STAGES, AccessConsent, ensure_nobody_is_locked_out};
 use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::files;
 use crate::workflow::inventory_copy::store_inventory_copy;
+use crate::workflow::inventory_entry::EntryDraft;
 use crate::workflow::mounts::{ensure_no_renamed_tenant_directory, wait_for_mounts};
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::operation::Operation;
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
 use crate::workflow::{change, outcome};
 
-/// Stages of `provision` that a tenant needs.
-const TENANT_STAGES: [&str; 4] = ["master-config", "serving", "tenants", "clients"];
+/// The stages of `provision` that a tenant needs besides those for its export.
+const TENANT_STAGES: [&str; 2] = ["tenants", "clients"];
 
 /// Add a tenant to the inventory and create it, or finish an existing one
 ///
@@ -47,8 +42,9 @@ const TENANT_STAGES: [&str; 4] = ["master-config", "serving", "tenants", "client
 /// If the tenant is in the inventory already, give only its name: then mfsctl
 /// creates what is missing. This also finishes an interrupted run.
 ///
-/// The command is refused while clients use the directory through an export that it
-/// would remove, because they would get input/output errors.
+/// A client of a tenant does not mount the whole file system, unless its `mounts`
+/// say so. The command is refused while a mount would be cut off, such as that
+/// client's /mnt/mfs: unmount it first with `mfsctl client umount NODE`.
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
 /// refused and nothing changed, 4 not finished (run it again), 5 another operator
@@ -72,8 +68,7 @@ pub struct TenantAddArgs {
     /// Mount point on the clients; default /mnt/NAME
     #[arg(long, value_name = "PATH")]
     pub mount: Option<String>,
-    /// Who may mount it: an address, a network, from-to, or *; default: its only client,
-    /// otherwise *
+    /// Who may mount it: an address, a network, from-to, or *; default: its clients
     #[arg(long, value_name = "NETWORK")]
     pub network: Option<String>,
     /// Owner of the directory, user:group or uid:gid
@@ -111,16 +106,11 @@ pub struct TenantAddArgs {
 impl TenantAddArgs {
     /// Returns the YAML lines of the tenant's inventory entry, without the password. The first line
     /// holds the name.
-    fn inventory_lines(&self, cluster: &Cluster) -> Vec<String> {
-        let sole_client_address = match self.client.as_slice() {
-            [client] => cluster.node(client).map(|n| n.address.to_string()),
-            _ => None,
-        };
-        let network = self.network.clone().or(sole_client_address);
+    fn inventory_lines(&self) -> Vec<String> {
         let mut lines = vec![format!("name: {}", format_yaml_scalar(&self.name))];
         let text = [
             ("folder", &self.folder),
-            ("network", &network),
+            ("network", &self.network),
             ("owner", &self.owner),
             ("mode", &self.mode),
             ("class", &self.class),
@@ -154,7 +144,7 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     let tenant = initial_cluster
         .tenant(&args.name)
         .ok_or_else(|| Error::input(format!("the inventory has no tenant {}", args.name)))?;
-    let (mut operation, mut snapshot) = observe::start_operation_with_snapshot(
+    let (mut operation, snapshot) = observe::start_operation_with_snapshot(
         context,
         &initial_cluster,
         "tenant add",
@@ -167,35 +157,32 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
 
     // Keep the permissions of an existing directory: programs that use it as non-root users would
     // get errors at once if they changed.
-    if let Some(draft) = draft.as_mut().filter(|_| args.mode.is_none())
-        && let Ok(found) =
-            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-                query_directory_mode(files, tenant)
-            })
-    {
-        draft.set_mode(&args.name, found.unwrap_or(tenant.mode))?;
+    if let Some(draft) = draft.as_mut().filter(|_| args.mode.is_none()) {
+        let found = files::with_operation_session(&mut operation, |files| {
+            Ok(files.query_directory(&tenant.folder)?)
+        })?;
+        draft::set_mode(draft, &args.name, found.map_or(tenant.mode, |found| found.mode.into()));
     }
 
     let cluster = draft.as_ref().map_or(&old, |d| &d.cluster);
     let tenant = cluster.tenant(&args.name).unwrap_or(tenant);
-    distrust_stamp_if_directory_differs(&mut operation, cluster, tenant, &mut snapshot.state);
 
-    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(cluster, tenant), &TENANT_STAGES);
+    let stages = [&ACCESS_STAGES[..], &TENANT_STAGES].concat();
+    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(cluster, tenant), &stages);
     let job = PlaybookJob::new("provision", cluster, scope, RunOptions::default(), snapshot.state)?;
     let plan = &job.plan;
     ensure_no_renamed_tenant_directory(&mut operation, &job.state, plan)?;
     change::ensure_no_downgrade(&operation, &job.state, &[plan])?;
     ensure_no_copy_loss(&mut operation, &job.state, &[plan], &accepted)?;
     ensure_changed_vip_is_free(&mut operation, &job.state, &[plan])?;
+    let consent = AccessConsent::default();
+    ensure_nobody_is_locked_out(&mut operation, cluster, &job.state, &[plan], &consent)?;
 
     if let Some(warning) = change::secret_replacement_warning(cluster, plan) {
         operation.monitor.print_note(&warning);
     }
     if let Some(draft) = &draft {
-        report::print_message(&format!(
-            "add to the inventory, under tenants:\n  - {}\n",
-            draft.lines.join("\n    ")
-        ));
+        draft.print_entry();
     }
     warn_if_quota_is_exhausted(&mut operation, tenant);
 
@@ -234,8 +221,8 @@ fn draft_if_new(
     context: &CommandContext,
     args: &TenantAddArgs,
     old: &Cluster,
-) -> Result<Option<TenantDraft>> {
-    let fields = args.inventory_lines(old);
+) -> Result<Option<EntryDraft>> {
+    let fields = args.inventory_lines();
     let Some(tenant) = old.tenant(&args.name) else {
         return draft::draft_with_tenant(context, old, &args.name, &fields, args.no_password)
             .map(Some);
@@ -246,7 +233,7 @@ fn draft_if_new(
     }
 
     // Identical flags mean that an interrupted run is being repeated. That run may have
-    // recorded the non-default permissions of an existing directory.
+    // recorded the permissions of the directory.
     let mode = args.mode.is_none().then(|| draft::format_mode_line(tenant.mode));
     let fields: Vec<String> = fields.into_iter().chain(mode).collect();
     if !draft::has_identical_tenant(context, old, &args.name, &fields, args.no_password)? {
@@ -257,35 +244,11 @@ fn draft_if_new(
     Ok(None)
 }
 
-/// Queries the master if no node has observed the tenant's directory, and distrusts its stamp in
-/// `state` if it differs from the inventory.
-fn distrust_stamp_if_directory_differs(
-    operation: &mut Operation,
-    cluster: &Cluster,
-    tenant: &Tenant,
-    state: &mut ClusterState,
-) {
-    let is_directory_observed =
-        state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
-    let mode = expected_directory_mode(cluster, state, tenant);
-
-    // A failed query is ignored: without access to the master, the directory could not be created
-    // either.
-    if !is_directory_observed
-        && let Ok(false) = files::with_operation_session(operation, RequiredAccess::Read, |files| {
-            directory_matches_inventory(files, tenant, mode)
-        })
-    {
-        distrust_stamp(state, tenant);
-    }
-}
-
 /// Warns if the directory already uses up the tenant's quota. A failed query is ignored.
 fn warn_if_quota_is_exhausted(operation: &mut Operation, tenant: &Tenant) {
     if tenant.quota.is_some()
-        && let Ok(found) = files::with_operation_session(operation, RequiredAccess::Read, |files| {
-            query_directory_quota(files, tenant)
-        })
+        && let Ok(found) =
+            files::with_operation_session(operation, |files| query_directory_quota(files, tenant))
         && let Some(warning) = quota_exhausted_warning(tenant, &found)
     {
         report::print_message(&warning);
@@ -317,14 +280,6 @@ fn ensure_mounts_healthy(tenant: &Tenant, rows: &[clients::ClientMountStatus]) -
         .hint("`mfsctl client list` shows them; then run this command again, with the name only"))
 }
 
-/// Returns the permissions of the tenant's directory, or `None` if it does not exist.
-fn query_directory_mode(files: &mut FileSystemSession, tenant: &Tenant) -> Result<Option<u32>> {
-    match files.lookup_path(tenant.folder.as_bytes()) {
-        Err(FilesError::Status(MasterStatus::ENOENT)) => Ok(None),
-        found => Ok(Some(found?.attr.mode.into())),
-    }
-}
-
 /// Returns the usage and the quota limits of the tenant's directory.
 fn query_directory_quota(files: &mut FileSystemSession, tenant: &Tenant) -> Result<QuotaState> {
     let directory = files.lookup_path(tenant.folder.as_bytes())?;
@@ -344,58 +299,6 @@ fn quota_exhausted_warning(tenant: &Tenant, current: &QuotaState) -> Option<Stri
     Some(format!(
         "WARNING: {folder} already uses {used}: with a quota of {limit}, writes to it will fail\n"
     ))
-}
-
-/// Queries the master, and returns whether the tenant's directory exists with the settings of the
-/// inventory. It may have been deleted, or restored from the trash without its owner, permissions
-/// and quota.
-fn directory_matches_inventory(
-    files: &mut FileSystemSession,
-    tenant: &Tenant,
-    mode: Option<u32>,
-) -> Result<bool> {
-    let DirectoryEntry { inode, attr, .. } = match files.lookup_path(tenant.folder.as_bytes()) {
-        Err(FilesError::Status(MasterStatus::ENOENT)) => return Ok(false),
-        found => found?,
-    };
-    let policy = files.query_policies(inode, false)?.into_iter().next().map(|entry| entry.value);
-    let trashtime = files.query_trash_times(inode, false)?.first().map(|entry| entry.value);
-    let quota = files.query_quota(inode)?.size.hard;
-    Ok(directory_matches_tenant(
-        tenant,
-        mode,
-        &TenantDir {
-            trashtime,
-            quota: Some(quota.unwrap_or_default()),
-            ..tenant_dir_from_attributes(tenant, &attr, policy)
-        },
-    ))
-}
-
-/// Builds the facts about a tenant's directory from the owner, permissions and storage class that
-/// the master reports. Only clients can resolve owner names, so a named owner is assumed to be
-/// correct.
-fn tenant_dir_from_attributes(
-    tenant: &Tenant,
-    attr: &InodeAttributes,
-    policy: Option<StoragePolicy>,
-) -> TenantDir {
-    let class = policy.map(|policy| match policy {
-        StoragePolicy::Goal(goal) => goal.to_string(),
-        StoragePolicy::Class(name) => name,
-    });
-    let names = tenant
-        .owner
-        .clone()
-        .filter(|owner| owner.contains(char::is_alphabetic))
-        .unwrap_or_default();
-    TenantDir {
-        mode: attr.mode.into(),
-        ids: format!("{}:{}", attr.uid, attr.gid),
-        names,
-        class,
-        ..TenantDir::default()
-    }
 }
 
 /// Refuses to add a password to a directory that clients use without one, because they would be cut
@@ -425,7 +328,6 @@ fn ensure_password_cuts_off_no_client(
 #[cfg(test)]
 mod tests {
     use moosefs::protocol::QuotaUsage;
-    use moosefs::protocol::files::InodeKind;
 
     use super::*;
 
@@ -446,45 +348,5 @@ mod tests {
         assert!(warned(400 << 30, Some(500 << 30)).is_some());
         assert_eq!(warned(300 << 30, None), None);
         assert_eq!(warned(450 << 30, Some(400 << 30)), None, "it has that quota already");
-    }
-
-    /// Otherwise every run would provision the directory again.
-    #[test]
-    fn directory_is_matched_by_the_attributes_from_the_master() {
-        let attr = InodeAttributes {
-            kind: InodeKind::Directory,
-            mode: 0o770,
-            uid: 1000,
-            gid: 100,
-            accessed: 0,
-            modified: 0,
-            changed: 0,
-            links: 2,
-            length: 0,
-        };
-
-        let is_match = |owner: &str, policy: StoragePolicy| {
-            let tenant = Tenant {
-                owner: Some(owner.into()),
-                mode: 0o770,
-                goal: Some(2),
-                ..Tenant::default()
-            };
-            directory_matches_tenant(
-                &tenant,
-                Some(0o770),
-                &tenant_dir_from_attributes(&tenant, &attr, Some(policy)),
-            )
-        };
-
-        assert!(
-            is_match("1000:100", StoragePolicy::Goal(2))
-                && is_match("1000", StoragePolicy::Class("2CP".into()))
-                && is_match("joe:users", StoragePolicy::Goal(2))
-        );
-        assert!(
-            !is_match("1001:100", StoragePolicy::Goal(2))
-                && !is_match("1000:100", StoragePolicy::Goal(3))
-        );
     }
 }

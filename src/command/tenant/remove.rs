@@ -16,6 +16,7 @@ use crate::playbook::plan::{self, PlanScope};
 use crate::report;
 use crate::step::RunOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
+use crate::workflow::access::{AccessConsent, ensure_nobody_is_locked_out};
 use crate::workflow::inventory_copy::store_edited_inventory_copy;
 use crate::workflow::mounts::wait_for_mounts;
 use crate::workflow::observe::{self, ClusterSnapshot};
@@ -64,9 +65,9 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     let tenant = old.tenant(&args.name).ok_or_else(|| unknown_tenant_error(&old, &args.name))?;
     ensure_no_scheduled_snapshots(&old, tenant)?;
     // Fail now if the entry could not be removed from the inventory at the end.
-    draft::inventory_without_tenant(context, &old, &args.name)?;
+    let exports = draft::inventory_without_tenant(context, &old, tenant)?.cluster.exports;
 
-    let cluster = old.without_tenant(tenant, true);
+    let cluster = Cluster { exports, ..old.without_tenant(tenant, true) };
     let (mut operation, snapshot) =
         observe::start_operation_with_snapshot(context, &cluster, "tenant remove", args.dry_run)?;
     observe::require_master_report(&snapshot.report)?;
@@ -76,7 +77,7 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     let mut state = snapshot.state;
     operation.fleet.observe_mount_holders(&nodes, &mut state);
 
-    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&cluster, tenant), &[]);
+    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&old, tenant), &[]);
     let request =
         UnmountRequest { paths: BTreeSet::from([tenant.mount.clone()]), nodes, lazy: false };
     let unmount = RunOptions { unmount: request, ..RunOptions::default() };
@@ -86,6 +87,15 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     };
     let playbook = playbook::load_embedded_playbook("tenant-remove")?;
     let plan = plan::build_plan(&playbook, &cluster, &state, &scope, &options)?;
+
+    // The plan unmounts the tenant's clients first.
+    let clients = tenant.clients.iter().filter_map(|name| old.node(name));
+    let consent = AccessConsent {
+        narrows_exports: false,
+        removed: old.exports.clone(),
+        disconnected: clients.flat_map(|node| old.source_addresses(node)).collect(),
+    };
+    ensure_nobody_is_locked_out(&mut operation, &cluster, &state, &[&plan], &consent)?;
 
     if args.dry_run {
         return change::report_partial_dry_run(&operation, &plan, false);

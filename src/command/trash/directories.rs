@@ -1,7 +1,7 @@
 //! Recreates the directories of restored files. MooseFS keeps nothing of a deleted directory, so
-//! its owner and permissions are inferred. The entry point is [`create_missing_directories`].
+//! a new one is private. The entry point is [`create_missing_directories`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use moosefs::protocol::files::{
     DirectoryEntry, FileSystemSession, Inode, InodeAttributes, MasterStatus, ROOT_INODE,
@@ -12,47 +12,30 @@ use crate::files::path;
 
 const MAX_LISTED_DIRECTORIES: usize = 20;
 
-/// The directories that a restore needs. Each has the users other than root who own files directly
-/// in it, with the group of such a file.
-pub type NeededDirectories = BTreeMap<Vec<u8>, BTreeMap<u32, u32>>;
+/// The directories that a restore needs, each with the user and the group that it is to get.
+pub type NeededDirectories = BTreeMap<Vec<u8>, (u32, u32)>;
 /// The directories that a restore has created.
 pub type CreatedDirectories = BTreeMap<Vec<u8>, InodeAttributes>;
+/// The directories that the master has refused to create, with its reasons.
+pub type RefusedDirectories = BTreeMap<Vec<u8>, MasterStatus>;
 
-/// Collects the directories above these destinations of files.
+/// Collects the directories above these destinations of files. Each goes to the user who owns all
+/// files below it, or else to root.
 pub fn find_needed_directories<'a>(
-    files: impl Iterator<Item = (&'a [u8], InodeAttributes)> + Clone,
+    files: impl Iterator<Item = (&'a [u8], InodeAttributes)>,
 ) -> NeededDirectories {
-    let ancestors: BTreeSet<&[u8]> =
-        files.clone().flat_map(|(destination, _)| path::parent_directories(destination)).collect();
-    let mut needed: NeededDirectories = ancestors
-        .into_iter()
-        .filter(|path| *path != b"/")
-        .map(|path| (path.to_vec(), BTreeMap::new()))
-        .collect();
-
-    for (destination, file) in files.filter(|(_, file)| file.uid != 0) {
-        if let Some(owners) =
-            path::split_parent(destination).and_then(|(parent, _)| needed.get_mut(parent))
-        {
-            owners.insert(file.uid, file.gid);
+    let mut owners: BTreeMap<&[u8], (u32, u32)> = BTreeMap::new();
+    for (destination, file) in files {
+        for directory in path::parent_directories(destination) {
+            let owner = owners.entry(directory).or_insert((file.uid, file.gid));
+            if owner.0 != file.uid {
+                *owner = (0, 0);
+            }
         }
     }
-    needed
-}
 
-/// Returns the attributes of a recreated directory: those of its parent, unless it holds the files
-/// of one user who does not share that parent. It was then the user's own, like a home directory,
-/// and becomes private.
-fn infer_attributes(parent: InodeAttributes, file_owners: &BTreeMap<u32, u32>) -> InodeAttributes {
-    let is_sticky = parent.mode & 0o1000 != 0;
-    let is_shared = parent.mode & 0o022 != 0 && !is_sticky;
-
-    match file_owners.first_key_value() {
-        Some((&uid, &gid)) if file_owners.len() == 1 && uid != parent.uid && !is_shared => {
-            InodeAttributes { uid, gid, mode: 0o700, ..parent }
-        }
-        _ => parent,
-    }
+    owners.remove(&b"/"[..]);
+    owners.into_iter().map(|(directory, owner)| (directory.to_vec(), owner)).collect()
 }
 
 /// Returns a warning with the permissions of the created directories. It omits those that only
@@ -78,19 +61,19 @@ pub fn describe_inferred_permissions(created: &CreatedDirectories) -> Option<Str
         lines.push(format!("  … and {more} more"));
     }
 
-    let warning = "warning: MooseFS does not keep the permissions of deleted directories, so the \
-                   files may be readable by more or fewer users than before; check these \
-                   directories and those below them";
+    let warning = "warning: MooseFS does not keep the permissions of deleted directories, so only \
+                   their owners can enter these and those below them; open them with chown and \
+                   chmod where others need the files";
     (!lines.is_empty()).then(|| format!("{warning}:\n{}", lines.join("\n")))
 }
 
 /// Creates those of `directories` that are missing, level by level.
 ///
-/// A directory that cannot be created is skipped; the files in it then fail with the reason.
+/// No file may be restored below a refused one, because the master would create it for all to read.
 pub fn create_missing_directories(
     files: &mut FileSystemSession,
     directories: &NeededDirectories,
-) -> Result<CreatedDirectories> {
+) -> Result<(CreatedDirectories, RefusedDirectories)> {
     let root = files.lookup_path(b"/")?;
     let mut known: BTreeMap<&[u8], (Inode, InodeAttributes)> =
         BTreeMap::from([(&b"/"[..], (ROOT_INODE, root.attr))]);
@@ -100,6 +83,7 @@ pub fn create_missing_directories(
     }
 
     let mut created_dirs = CreatedDirectories::new();
+    let mut refused = RefusedDirectories::new();
     for level in levels.into_values() {
         let level: Vec<_> = level
             .into_iter()
@@ -119,10 +103,9 @@ pub fn create_missing_directories(
                 }
                 Err(MasterStatus::ENOENT) => {
                     let (parent, parent_attr, name) = *place;
-                    missing.push((
-                        *directory,
-                        (parent, infer_attributes(parent_attr, &directories[*directory]), name),
-                    ));
+                    let (uid, gid) = directories[*directory];
+                    let private = InodeAttributes { uid, gid, mode: 0o700, ..parent_attr };
+                    missing.push((*directory, (parent, private, name)));
                 }
                 _ => {}
             }
@@ -141,9 +124,9 @@ pub fn create_missing_directories(
                     created_dirs.insert(directory.to_vec(), entry.attr);
                 }
                 // A concurrent restore created it. It must still be recorded, or the master would
-                // create the directories below it for root only.
+                // create the directories below it for all to read.
                 Err(MasterStatus::EEXIST) => created_by_others.push((*directory, *place)),
-                Err(_) => {}
+                Err(status) => _ = refused.insert(directory.to_vec(), status),
             }
         }
 
@@ -159,7 +142,7 @@ pub fn create_missing_directories(
             }
         }
     }
-    Ok(created_dirs)
+    Ok((created_dirs, refused))
 }
 
 /// Returns the inode and attributes of the parent of `directory` and the name within it, or `None`

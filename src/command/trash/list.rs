@@ -16,7 +16,6 @@ use super::{
 };
 use crate::context::CommandContext;
 use crate::error::Result;
-use crate::files::access::RequiredAccess;
 use crate::files::trash::SelectedTrashFile;
 use crate::report::{self, table};
 use crate::workflow::files;
@@ -105,7 +104,7 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
 pub fn run_sustained_list(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
     let (sustained_files, places, open_files, sessions) =
-        files::read_in_session(context, &cluster, RequiredAccess::Trash, |files| {
+        files::with_trash_session(&cluster, &mut context.fleet(&cluster), |files| {
             let sustained_files = files.list_sustained()?;
             let inodes: Vec<u32> = sustained_files.iter().map(|(inode, _)| inode.0).collect();
             Ok((

@@ -14,7 +14,6 @@ use super::{
 use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::files::trash::{DeletionTimeRange, SelectedTrashFile, TrashPattern};
 use crate::inventory::value::duration::LONG_TERM;
@@ -225,7 +224,7 @@ type PurgeResult = ((usize, u64), Vec<(Vec<u8>, MasterStatus)>);
 /// the operator interrupts.
 fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Result<PurgeResult> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
-    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+    files::with_trash_session(cluster, fleet, |files| {
         let mut purged = (0, 0);
         let mut failed = Vec::new();
         for batch in matches.chunks(PURGE_BATCH_SIZE) {

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::files::trash::{self, SelectedTrashFile};
 use crate::inventory::model::Tenant;
@@ -44,9 +43,8 @@ const PATH_TOO_LONG_HINT: &str =
 ///
 /// Files are restored to their original path, with owner, permissions and times.
 /// MooseFS does not keep deleted directories (even empty ones) or links, so missing
-/// directories are recreated with the owner and permissions of their parent. One
-/// that holds a single other user's files, like a home directory, becomes private
-/// to that user. The command lists the permissions that it has chosen.
+/// directories are recreated with mode 0700. Each belongs to the owner of the files
+/// below it, or to root if they have several owners. The command lists them.
 ///
 /// An existing file is never replaced: the deleted file is restored beside it as
 /// NAME.restored. If a path was deleted several times, the newest file is restored;
@@ -125,11 +123,9 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
         {
             (None, _) => false,
             (Some(_), Some(interrupted)) => interrupted.into,
-            (Some(to), None) => {
-                files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-                    should_restore_into_directory(files, to, &matches)
-                })?
-            }
+            (Some(to), None) => files::with_operation_session(&mut operation, |files| {
+                should_restore_into_directory(files, to, &matches)
+            })?,
         };
 
     let mut restores = plan_file_restores(&matches, to.as_deref(), into);
@@ -211,8 +207,8 @@ fn deletion_spread_warning(matches: &[SelectedTrashFile], now: &ZonedDateTime) -
     })
 }
 
-/// Returns a note for each tenant whose own directory is among `created_dirs`. Such a directory has
-/// the settings of its parent, and the tenant's mounts still refer to the deleted one.
+/// Returns a note for each tenant whose own directory is among `created_dirs`. Such a directory is
+/// private and has the settings of its parent, and the tenant's mounts still refer to the deleted one.
 fn recreated_tenant_notes(tenants: &[Tenant], created_dirs: &[Vec<u8>]) -> Vec<String> {
     let recreated = tenants.iter().filter(|tenant| {
         created_dirs.iter().any(|directory| directory.as_slice() == tenant.folder.as_bytes())
@@ -220,8 +216,8 @@ fn recreated_tenant_notes(tenants: &[Tenant], created_dirs: &[Vec<u8>]) -> Vec<S
     let note = |tenant: &Tenant| {
         let Tenant { name, folder: directory, .. } = tenant;
         format!(
-            "{directory} was recreated: `mfsctl tenant add {name}` sets its owner, permissions and \
-             quota, and mounts it again"
+            "{directory} was recreated: `mfsctl tenant add {name}` gives it the owner, mode and \
+             quota of the inventory, and mounts it again"
         )
     };
     recreated.map(note).collect()
@@ -270,16 +266,22 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
     let restorable = restores.iter().filter(|m| m.failure.is_none());
     let directories =
         find_needed_directories(restorable.map(|m| (m.destination.as_slice(), m.file.attr)));
-    let created_dirs = files::with_session(cluster, fleet, RequiredAccess::Write, |files| {
+    let (created_dirs, refused_dirs) = files::with_session(cluster, fleet, |files| {
         create_missing_directories(files, &directories)
     })?;
     describe_inferred_permissions(&created_dirs)
         .iter()
         .for_each(|warning| report::print_message(warning));
 
+    for item in restores.iter_mut().filter(|item| item.failure.is_none()) {
+        let refusal = path::parent_directories(&item.destination)
+            .find_map(|directory| refused_dirs.get(directory).copied());
+        item.failure = refusal;
+    }
+
     // Restore the files that expire soonest first, because millions of files take minutes.
     restores.sort_by_key(|item| item.file.expires_at());
-    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+    files::with_trash_session(cluster, fleet, |files| {
         let total = restores.len();
         let mut done = 0;
         for batch in restores.chunks_mut(RESTORE_BATCH_SIZE) {
@@ -312,8 +314,11 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
 /// Undeletes a batch of files and records each outcome. A file whose destination exists gets an
 /// alternative name next to it. A file that cannot be restored keeps its path in the trash.
 fn undelete_batch(files: &mut FileSystemSession, restores: &mut [FileRestore]) -> Result<()> {
-    let mut pending: Vec<(Vec<u8>, &mut FileRestore)> =
-        restores.iter_mut().map(|item| (item.destination.clone(), item)).collect();
+    let mut pending: Vec<(Vec<u8>, &mut FileRestore)> = restores
+        .iter_mut()
+        .filter(|item| item.failure.is_none())
+        .map(|item| (item.destination.clone(), item))
+        .collect();
     for attempt in 0..=MAX_ALTERNATIVE_NAMES {
         if attempt > 0 {
             pending.iter_mut().for_each(|(planned_path, item)| {
@@ -577,6 +582,7 @@ mod tests {
         assert_eq!(
             create_missing_directories(&mut files, &directories)
                 .unwrap()
+                .0
                 .into_keys()
                 .collect::<Vec<_>>(),
             [b"/a/b".to_vec()]

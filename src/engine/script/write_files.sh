@@ -31,7 +31,7 @@ while [ $# -gt 0 ]; do
   if [ "$now" != - ] && [ "$now" != "$sum" ]; then
     kept=$(mktemp -- "${path%/*}/.mfsctl.XXXXXX")
     cp -p -- "$path" "$kept"
-    if grep -qiE '^[^#!]*(auth_code|auth_pass|secret|passw|md5pass)' "$kept"; then
+    if grep -qiE '^[^#!]*(auth_code|auth_pass|secret|passw|md5pass|://[^/ ]*@)' "$kept"; then
       chgrp -- "$group" "$kept"
       chmod -- o-rwx "$kept"
     fi

@@ -1,11 +1,11 @@
 //! Parses the output of the MooseFS probe. The entry point is [`parse_moosefs_facts`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::{
-    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, TenantDir,
-    parse_error, stray,
+    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, parse_error,
+    stray,
 };
 use crate::fact::{FactError, split_sections};
 use crate::inventory::layout::moosefs as moosefs_layout;
@@ -55,6 +55,8 @@ pub fn parse_moosefs_facts(
     facts.unreadable = lines("unreadable").iter().map(|path| (*path).to_owned()).collect();
     facts.chunkserver_binary_replaced = !lines("replaced").is_empty();
     facts.dismissed_disk_errors = lines("dismissed").iter().map(|id| (*id).to_owned()).collect();
+    facts.protected_directories =
+        lines("protected").iter().map(|path| (*path).to_owned()).collect();
     facts.has_vip = !lines("vip").is_empty();
 
     let headers = parse_metadata_headers(lines("headers"))?;
@@ -72,11 +74,6 @@ pub fn parse_moosefs_facts(
     }
     add_disk_contents(lines("contents"), &mut facts)?;
     add_mount_space(lines("answers"), &mut facts)?;
-
-    facts.tenants = parse_tenant_dirs(lines("tenants"), &facts)?;
-    if let (Some(tenant_dirs), Some(mount)) = (&mut facts.tenants, lines("tenants").first()) {
-        add_tenant_settings(mount, &lines, tenant_dirs);
-    }
 
     facts.disks.retain(|_, disk| !disk.owner.is_empty());
     Ok(facts)
@@ -253,95 +250,4 @@ fn parse_space_line(line: &str) -> Result<(String, FilesystemSpace), FactError> 
         available: block_size.saturating_mul(number(available)?),
     };
     Ok((path.to_owned(), space))
-}
-
-/// Adds storage classes, trash times and hard quotas to the `tenants` under `mount`. `lines`
-/// returns the lines of a section.
-///
-/// Classes and trash times are lines of `PATH: VALUE`; each quota is a table after a line with its
-/// path. A value that the tools did not report stays unknown, so that it is set again.
-fn add_tenant_settings<'a>(
-    mount: &str,
-    lines: &dyn Fn(&str) -> &'a [&'a str],
-    tenants: &mut BTreeMap<String, TenantDir>,
-) {
-    let mut each = |section: &str, put: &dyn Fn(&mut TenantDir, &str)| {
-        for (path, value) in lines(section).iter().filter_map(|l| l.rsplit_once(": ")) {
-            if let Some(dir) = path.strip_prefix(mount).and_then(|folder| tenants.get_mut(folder)) {
-                put(dir, value.trim());
-            }
-        }
-    };
-
-    // 3.0 puts names in quotes.
-    let name = |value: &str| {
-        value
-            .strip_prefix('\'')
-            .and_then(|rest| rest.strip_suffix('\''))
-            .unwrap_or(value)
-            .to_owned()
-    };
-    each("classes", &|dir, value| dir.class = Some(name(value)));
-    each("trashtimes", &|dir, value| {
-        dir.trashtime = value.split_whitespace().next().and_then(|n| n.parse().ok())
-    });
-
-    let mut current: Option<String> = None;
-    for line in lines("quotas") {
-        if line.starts_with('/') {
-            // In 3.0 the table's header follows on this line, whereas 4.x has nothing after the
-            // colon.
-            let path =
-                line.split_once(": (").map_or_else(|| line.trim_end_matches(':'), |(path, _)| path);
-            current = path.strip_prefix(mount).map(str::to_owned);
-            continue;
-        }
-
-        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        // size | current | soft | hard, in 4.x with a percentage after each limit
-        let hard = match cells.as_slice() {
-            ["size", _, _, "-", ""] | ["size", _, _, _, "-", _, ""] => Some(0),
-            ["size", _, _, hard, ""] | ["size", _, _, _, hard, _, ""] => hard.parse().ok(),
-            _ => continue,
-        };
-        if let Some(dir) = current.as_ref().and_then(|folder| tenants.get_mut(folder)) {
-            dir.quota = hard;
-        }
-    }
-}
-
-/// Parses the tenants' section (mount point, `stat` lines, exit status) into each directory's mode
-/// and owner. Returns `None` unless the status is 0 or 1 (some directories are missing) and
-/// `facts.mount_space` has a value for the mount.
-fn parse_tenant_dirs(
-    lines: &[&str],
-    facts: &MooseFsFacts,
-) -> Result<Option<BTreeMap<String, TenantDir>>, FactError> {
-    let Some((mount, rest)) = lines.split_first() else { return Ok(None) };
-    let mut dirs = BTreeMap::new();
-    let mut answered = false;
-    for line in rest {
-        if let Some(status) = line.strip_prefix("status ") {
-            answered = matches!(status, "0" | "1")
-                && matches!(facts.mount_space.get(*mount), Some(Some(_)));
-            continue;
-        }
-
-        let fields: Vec<&str> = line.splitn(4, '|').collect();
-        let [mode, ids, names, path] = fields[..] else {
-            return Err(parse_error("a tenant's stat line", line));
-        };
-
-        let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
-        let folder =
-            path.strip_prefix(*mount).ok_or_else(|| parse_error("a path under the mount", line))?;
-        let dir = TenantDir {
-            mode,
-            ids: ids.to_owned(),
-            names: names.to_owned(),
-            ..TenantDir::default()
-        };
-        dirs.insert(folder.to_owned(), dir);
-    }
-    Ok(answered.then_some(dirs))
 }

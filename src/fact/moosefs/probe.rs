@@ -39,7 +39,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
     }
     script += &unreadable_paths_script(cluster, node);
     if node.has_role(NodeRole::Client) {
-        script += &client_mounts_script(cluster, node);
+        script += &client_mounts_script(node);
     }
 
     script += ":\n";
@@ -123,6 +123,7 @@ fn files_script(cluster: &Cluster, node: &Node) -> String {
     }
 
     if node.has_role(NodeRole::Master) {
+        script += &protected_directories_script(cluster);
         script += &select_volume_files_script(cluster);
     }
     globs.extend(node.disks.iter().map(|disk| shell::shell_quote(&disk.path)));
@@ -144,6 +145,21 @@ fn files_script(cluster: &Cluster, node: &Node) -> String {
         );
     }
     script
+}
+
+/// Returns the shell that prints the record of the protected directories, unless the volume is
+/// frozen. It starts no process.
+fn protected_directories_script(cluster: &Cluster) -> String {
+    let record = shell::shell_quote(&format!(
+        "{}/{}/{}",
+        cluster.mount_point,
+        moosefs_layout::VOLUME_STATE_DIR,
+        node_files::ha::PROTECTED.name
+    ));
+    format!(
+        "section protected; [ -n \"${{FROZEN_VOLUME-}}\" ] || [ ! -f {record} ] || while IFS= read \
+         -r line; do printf '%s\\n' \"$line\"; done <{record}\n"
+    )
 }
 
 /// Returns the shell that sets `$@` to the files on the metadata volume, or to nothing if the
@@ -189,15 +205,15 @@ fn chunk_dirs_script(disks: &[&str]) -> String {
     format!("set -- {}\n{CHUNK_DIRS_SCRIPT}", shell::shell_join(disks))
 }
 
-/// Returns the shell that reports the space of a client's mounts and, on the node that creates
-/// tenants, their directories and settings. Every access to a mount has a timeout.
+/// Returns the shell that reports the space of a client's mounts. Every access to a mount has a
+/// timeout.
 ///
 /// Older kernels, such as 3.10, print the `#` in a mount's source literally, and newer ones as
 /// `\043`. A space is always `\040`.
-fn client_mounts_script(cluster: &Cluster, node: &Node) -> String {
+fn client_mounts_script(node: &Node) -> String {
     let paths: Vec<&str> = node.mounts.iter().map(|m| m.path.as_str()).collect();
     let list = shell::shell_join(&paths);
-    let mut script = format!(
+    format!(
         "{BOUNDED_FUNCTION}section answers; seen=$(sed -nE -e 's/\\\\040/ /g' -e \
          '/^mfs(meta)?(#|\\\\043).* fuse | fuse\\.mfs(meta)? /p' /proc/mounts)\n\
          set --; for m in {list}; do case $seen in *\" $m fuse\"*) set -- \"$@\" \"$m\" ;; esac; \
@@ -206,41 +222,5 @@ fn client_mounts_script(cluster: &Cluster, node: &Node) -> String {
          for m do (bounded {MOUNT_TIMEOUT_SECS} stat -f -c '%S|%b|%a|%n' -- \"$m\" || echo \"no \
          answer|$m\") & done; wait\n\
          }}\n"
-    );
-
-    let root = node.mounts.iter().find(|m| m.present && m.folder == "/");
-    if let (Some(root), true, false) = (
-        root,
-        moosefs_layout::creates_tenant_directories(cluster, node),
-        cluster.tenants.is_empty(),
-    ) {
-        let folders: Vec<String> =
-            cluster.tenants.iter().map(|t| format!("{}{}", root.path, t.folder)).collect();
-        let mount = shell::shell_quote(&root.path);
-        script += &format!(
-            "section tenants; echo {mount}; case $seen in *\" \"{mount}\" fuse\"*) bounded \
-             {MOUNT_TIMEOUT_SECS} stat -c '%a|%u:%g|%U:%G|%n' -- {}; echo \"status $?\" ;; esac\n",
-            shell::shell_join(&folders)
-        );
-
-        let settings: Vec<String> = cluster
-            .tenants
-            .iter()
-            .filter(|t| t.has_settings())
-            .map(|t| format!("{}{}", root.path, t.folder))
-            .collect();
-        if !settings.is_empty() {
-            let list = shell::shell_join(&settings);
-            script += &format!(
-                "case $seen in *\" \"{mount}\" fuse\"*)\n\
-                 section classes; bounded {MOUNT_TIMEOUT_SECS} \"$(command -v mfsgetsclass || echo \
-                 mfsgetgoal)\" {list}\n\
-                 section trashtimes; bounded {MOUNT_TIMEOUT_SECS} mfsgettrashtime {list}\n\
-                 section quotas; bounded {MOUNT_TIMEOUT_SECS} mfsgetquota -n {list}\n\
-                 ;;\n\
-                 esac\n"
-            );
-        }
-    }
-    script
+    )
 }

@@ -16,7 +16,7 @@ mod web_monitor;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-pub use exports::exports_in_effect;
+pub use exports::{exports_in_effect, is_loaded_as};
 use master::draft_master_config;
 use nodes::{ClusterOutline, MasterSetup, address_in_vip_network, draft_nodes};
 pub use process::control_command;

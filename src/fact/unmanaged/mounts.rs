@@ -251,8 +251,8 @@ fn note_mount_changes(
     }
 }
 
-/// Adds the restrictions with which the kernel has mounted `mount`. A line in fstab would lose even
-/// those that were never given: mfsmount implies `nosuid` and `nodev`, but mount(8) does not.
+/// Adds the restrictions with which the kernel has mounted `mount`, including those that mfsmount
+/// implies.
 fn add_kernel_flags(machine: &UnmanagedMachine, mount: &mut ClientMount) {
     const FLAGS: [&str; 7] = ["ro", "nosuid", "nodev", "noexec", "noatime", "sync", "dirsync"];
     let Some(active) = machine.mounts.mounted_at(&mount.path).filter(|m| m.is_moosefs()) else {

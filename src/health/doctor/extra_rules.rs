@@ -291,13 +291,6 @@ pub fn check_mtu(context: &DoctorContext, findings: &mut Findings) {
     }
 }
 
-/// Reports what anybody who can reach a port may do without a password, whether by the design of
-/// MooseFS or because of the inventory's exports.
-pub fn check_unauthenticated_access(context: &DoctorContext, findings: &mut Findings) {
-    let cluster = context.cluster;
-    super::security::check_unfiltered_ports(context, findings);
-}
-
 /// Reports the nodes that `mfsctl provision` would change or refuse.
 pub fn check_inventory_drift(context: &DoctorContext, findings: &mut Findings) {
     for drift in context.drift {

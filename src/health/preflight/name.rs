@@ -177,6 +177,10 @@ check_names! {
         "Every client outside the inventory must be connected to the virtual IP. One that was \
          mounted by a name follows too once that name resolves to the virtual IP, but mfsctl cannot \
          see that.",
+    // Before the exports change.
+    NarrowerExports = "narrower-exports":
+        "The new exports must admit every address that the present ones admit, because a client that \
+         is not mounted right now leaves no trace on the master.",
     // Before the masters get a virtual IP.
     VirtualIp = "virtual-ip":
         "No host other than the masters may answer ARP requests for the virtual IP, and at least \

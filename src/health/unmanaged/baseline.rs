@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use moosefs::protocol::{ChunkserverDisk, MasterReport};
+use moosefs::protocol::{ChunkserverDisk, ExportEntry, MasterReport};
 use serde::{Deserialize, Serialize};
 
-use crate::fact::unmanaged::draft::exports_in_effect;
+use crate::fact::unmanaged::draft::{exports_in_effect, is_loaded_as};
 use crate::inventory::model::Cluster;
 use crate::step::lifecycle::adoption_baseline::AdoptedDaemon;
 
@@ -95,7 +95,9 @@ impl ClusterBaseline {
             let mode = if session.options.read_only { "ro" } else { "rw" };
             working.insert(name, format!("{mode} {}", session.directory));
         }
-        for export in exports_in_effect(report).into_iter().flatten() {
+        let own = cluster.own_exports();
+        let is_own = |entry: &&ExportEntry| own.iter().any(|rule| is_loaded_as(rule, entry));
+        for export in exports_in_effect(report).into_iter().flatten().filter(|e| !is_own(e)) {
             let export = export.without_ineffective_options();
             let entry = serde_json::json!([export, export.restrictions]).to_string();
             working.entry(format!("export:{}", export.path)).or_default().push_str(&entry);

@@ -17,7 +17,7 @@ use crate::inventory::model::{
     ChunkDisk, ClientMount, Cluster, DaemonSettings, ExportRule, IpMapSection, Node, NodeRole,
     TopologyEntry,
 };
-use crate::inventory::mount_option::{META_OPTION, is_default_wait, is_implied_option};
+use crate::inventory::mount_option::{META_OPTION, is_default_option, is_implied_option};
 use crate::inventory::password::password_digest;
 use crate::inventory::secret::Secret;
 use crate::step::config::fstab::find_managed_entry;
@@ -321,7 +321,7 @@ fn mounts<'a>(mounts: &'a [ClientMount], fstab: &str) -> ItemsByKey<'a> {
             .options
             .iter()
             .map(String::as_str)
-            .filter(|o| !is_implied_option(o) && !is_default_wait(o) && *o != META_OPTION);
+            .filter(|o| !is_implied_option(o) && !is_default_option(o) && *o != META_OPTION);
         let options = Vec::from_iter(BTreeSet::from_iter(options)).join(",");
         let description = format!("{}:{} {options}", mount.port, mount.folder);
         (mount.path.as_str(), description, mount.password.as_ref())

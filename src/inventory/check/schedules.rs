@@ -7,7 +7,6 @@ use super::NodesByName;
 use super::nodes::check_node_references;
 use crate::inventory::diagnostic::DiagnosticCollector;
 use crate::inventory::document::InventoryDocument;
-use crate::inventory::export::{find_copy_export, find_snapshot_exports};
 use crate::inventory::merge::{self, MergedNode};
 use crate::inventory::model::{BackupSchedule, NodeRole, SnapshotSchedule, relative_path};
 
@@ -62,8 +61,12 @@ pub fn check_schedules(
         check_backup_directory(doc, backup, &storing, diagnostics);
         check_save_frequency(doc, diagnostics);
     }
-    check_snapshots(doc, &jobs.snapshots, nodes, diagnostics);
-    check_copy_nodes(doc, &jobs.snapshots, nodes, names, diagnostics);
+
+    check_snapshots(&jobs.snapshots, diagnostics);
+    for snapshot in &jobs.snapshots {
+        let written = snapshot.written_after_node.as_slice();
+        check_node_references(written, "after_node", names, diagnostics);
+    }
 }
 
 fn check_backup_directory(
@@ -109,13 +112,7 @@ fn check_save_frequency(doc: &InventoryDocument, diagnostics: &mut DiagnosticCol
     }
 }
 
-fn check_snapshots(
-    doc: &InventoryDocument,
-    snapshots: &[SnapshotSchedule],
-    nodes: &[MergedNode<'_>],
-    diagnostics: &mut DiagnosticCollector,
-) {
-    let (Some(first), Some(vip)) = (snapshots.first(), &doc.vip) else { return };
+fn check_snapshots(snapshots: &[SnapshotSchedule], diagnostics: &mut DiagnosticCollector) {
     if let Some(excess) = snapshots.get(MAX_SNAPSHOT_SCHEDULES) {
         diagnostics.error(
             excess.at,
@@ -133,50 +130,6 @@ fn check_snapshots(
             format!("{:?} has two snapshot schedules", duplicate.path),
             advice,
         );
-    }
-
-    let exports = merge::effective_exports(doc);
-    let mut masters = nodes
-        .iter()
-        .filter(|node| node.has_role(NodeRole::Master))
-        .filter_map(|node| node.written.address.as_ref());
-    let vip = vip.value.address;
-    if masters.any(|master| find_snapshot_exports(&exports, [master.value, vip]).is_none()) {
-        let advice = "export / with the options rw and maproot=0 to both masters and the virtual \
-                      IP, in one entry or in several";
-        diagnostics.error(
-            first.at,
-            "no export allows the masters to create and remove snapshots",
-            advice,
-        );
-    }
-}
-
-/// Checks that the node of each `after` command exists, and may read the snapshots.
-fn check_copy_nodes(
-    doc: &InventoryDocument,
-    snapshots: &[SnapshotSchedule],
-    nodes: &[MergedNode<'_>],
-    names: &NodesByName<'_>,
-    diagnostics: &mut DiagnosticCollector,
-) {
-    let exports = merge::effective_exports(doc);
-    for snapshot in snapshots {
-        let written = snapshot.written_after_node.as_slice();
-        check_node_references(written, "after_node", names, diagnostics);
-
-        let Some(node) = merge::effective_copy_node(snapshot, nodes) else { continue };
-        let Some(address) = node.written.address.as_ref().map(|at| at.value) else { continue };
-        if find_copy_export(&exports, address).is_none() {
-            diagnostics.error(
-                snapshot.at,
-                format!("no export allows node {:?} to read the snapshots for `after`", node.name()),
-                format!(
-                    "add the export `{{network: {address}, path: /, options: [ro, maproot=0]}}`, or \
-                     name another node in `after_node`"
-                ),
-            );
-        }
     }
 }
 
@@ -248,21 +201,10 @@ mod tests {
     }
 
     #[test]
-    fn separate_exports_may_admit_the_masters_and_the_virtual_ip() {
-        let with_exports = |networks: &[&str]| {
-            let exports = networks.iter().map(|network| {
-                format!("{{network: {network}, path: /, options: [rw, maproot=0]}}")
-            });
-            parse(&format!(
-                "{{snapshots: [{{path: /a, schedule: daily, keep: 2}}]}}\nexports: [{}]",
-                exports.collect::<Vec<_>>().join(", ")
-            ))
-        };
+    fn snapshots_and_their_copies_need_no_export() {
+        let jobs = "{snapshots: [{path: /a, schedule: daily, keep: 2, after: up}]}";
 
-        assert!(with_exports(&["10.0.0.1-10.0.0.2", "10.0.0.9"]).is_ok());
-        assert!(with_exports(&["10.0.0.1", "10.0.0.2", "10.0.0.9"]).is_ok());
-        assert!(with_exports(&["10.0.0.1-10.0.0.2"]).is_err());
-        assert!(with_exports(&["10.0.0.1", "10.0.0.9"]).is_err());
+        assert!(parse(&format!("{jobs}\nexports: [{{network: 10.0.0.5, path: /}}]")).is_ok());
     }
 
     #[test]
@@ -291,27 +233,11 @@ mod tests {
             ),
             (
                 &format!(
-                    "{{snapshots: [{}]}}\n\
-                     exports: [{{network: 10.0.0.1-10.0.0.2, path: /, options: [rw, maproot=0]}}]",
-                    snapshot("path: /a, after: up")
-                ),
-                "{network: 10.0.0.3, path: /, options: [ro, maproot=0]}",
-            ),
-            (
-                &format!(
                     "{{snapshots: [{}, {}]}}",
                     snapshot("tenant: shop"),
                     snapshot("path: /web/shop")
                 ),
                 "two snapshot schedules",
-            ),
-            (
-                &format!(
-                    "{{snapshots: [{}]}}\n\
-                     exports: [{{network: 10.0.0.5, path: /, options: [rw, alldirs, maproot=0]}}]",
-                    snapshot("path: /a")
-                ),
-                "no export allows",
             ),
         ] {
             let error = parse(jobs).unwrap_err();

@@ -14,7 +14,7 @@ pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut Diagnost
     let version = moosefs.values.version;
     let mut check = |daemon: MooseFsDaemon, settings: &LocatedSettings| {
         for (key, entry) in settings {
-            let validity = if moosefs.extra_keys.contains(key) {
+            let validity = if moosefs.values.extra_keys.contains(key) {
                 daemon.check_setting_value(key, &entry.value)
             } else {
                 daemon.check_setting(version, key, &entry.value)

@@ -8,7 +8,7 @@ use crate::inventory::check::storage::is_inside;
 use crate::inventory::diagnostic::DiagnosticCollector;
 use crate::inventory::document::InventoryDocument;
 use crate::inventory::export;
-use crate::inventory::merge::{self, MergedNode};
+use crate::inventory::merge::MergedNode;
 use crate::inventory::model::{ClientMount, ExportRule, NodeRole, RawTenant};
 use crate::inventory::rule::parse_network_range;
 
@@ -93,6 +93,7 @@ pub fn check_tenants(
                 .address
                 .as_ref()
                 .filter(|a| !export::network_contains(&tenant.export.network, a.value))
+                && !tenant.export.is_implicit
             {
                 let message = format!(
                     "tenant {name:?} is not exported to its client {:?} ({})",
@@ -162,47 +163,16 @@ fn check_tenants_disjoint(tenants: &[RawTenant], diagnostics: &mut DiagnosticCol
     }
 }
 
-/// Warns if no export lets the first client create the tenants' directories, for which it mounts
-/// `/` as root.
-pub fn check_tenant_directory_access(
-    doc: &InventoryDocument,
-    nodes: &[MergedNode<'_>],
-    diagnostics: &mut DiagnosticCollector,
-) {
-    let (Some(first), true) = (doc.tenants.first(), diagnostics.is_error_free()) else { return };
-    let quota = doc.tenants.iter().any(|t| t.tenant.quota.is_some());
-    let client = nodes
-        .iter()
-        .find(|n| n.has_role(NodeRole::Client))
-        .and_then(|n| Some((n.name(), n.written.address.as_ref()?.value)));
-    let Some((name, address)) = client else { return };
-    if export::find_tenant_admin_export(&merge::effective_exports(doc), address, quota).is_none() {
-        let needed = export::tenant_admin_options(quota);
-        diagnostics.warn(
-            first.at,
-            format!(
-                "no export allows {name} ({address}) to create the tenants' directories{}",
-                if quota { " and set their quotas" } else { "" }
-            ),
-            format!(
-                "add an export of / to {address} with {needed} (and a password); existing \
-                 directories do not need it"
-            ),
-        );
-    }
-}
-
 /// Warns about mounts that the master would refuse, because no export matches their directory and
 /// password.
 pub fn check_mounts_are_exported(
-    doc: &InventoryDocument,
     nodes: &[MergedNode<'_>],
+    exports: &[ExportRule],
     diagnostics: &mut DiagnosticCollector,
 ) {
     if !diagnostics.is_error_free() {
         return;
     }
-    let exports = merge::effective_exports(doc);
     for node in nodes {
         let Some(address) = node.written.address.as_ref().map(|a| a.value) else { continue };
         for mount in node.mounts.iter().filter(|m| m.value.present) {
@@ -244,17 +214,7 @@ pub fn check_exports(
     };
     let fix = "limit its network to the nodes that may see everything (`network: 10.0.0.11`, or \
                `from-to`), or set a password";
-    let Some(written) = &doc.exports else {
-        if let Some(tenant) = protected.first() {
-            diagnostics.warn(
-                tenant.at,
-                "the password of this tenant is useless: by default everybody may mount / without \
-                 a password",
-                format!("write `exports:`; {fix}"),
-            );
-        }
-        return;
-    };
+    let Some(written) = &doc.exports else { return };
 
     if diagnostics.is_error_free() && written.is_empty() && doc.tenants.is_empty() {
         diagnostics.error(

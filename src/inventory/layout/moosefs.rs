@@ -7,7 +7,7 @@ pub use node_files::operations::{
 };
 
 pub use super::super::model::CLIENT_PORT;
-use super::super::model::{ClientMount, Cluster, Node, NodeRole, VersionLine};
+use super::super::model::{ClientMount, Cluster, Node, VersionLine};
 pub use super::storage::FSTAB;
 
 /// The options that mfsmount reads for every mount without `mfscfgfile=`.
@@ -81,11 +81,6 @@ pub fn port_for_metaloggers(cluster: &Cluster) -> u16 {
 /// Returns the `DATA_PATH` of a node's metalogger.
 pub fn metalogger_dir(node: &Node) -> &str {
     node.metalogger.get("DATA_PATH").map_or(DATA_DIR, String::as_str)
-}
-
-/// Returns whether the node is the first client, which creates the tenants' directories.
-pub fn creates_tenant_directories(cluster: &Cluster, node: &Node) -> bool {
-    cluster.nodes_with_role(NodeRole::Client).next().is_some_and(|first| first.name == node.name)
 }
 
 #[cfg(test)]

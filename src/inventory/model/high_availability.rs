@@ -11,6 +11,7 @@ pub const SUGGESTED_WITNESSES: usize = 5;
 const DEFAULT_TOLERATED_SILENCE: Duration = Duration::from_secs(1);
 /// The maximum of `ha.tolerated_silence`, which is that of DRBD's `ping-timeout`.
 const MAX_TOLERATED_SILENCE: Duration = Duration::from_secs(30);
+const DEFAULT_FENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const ADVERT_INTERVAL: DurationRule =
     DurationRule::between(Duration::from_millis(100), Duration::from_secs(40))
         .in_seconds()
@@ -44,8 +45,9 @@ pub struct HaConfig {
     pub promote_wait: Duration,
     #[serde(serialize_with = "serialize_duration")]
     pub stop_wait: Duration,
-    #[serde(serialize_with = "serialize_duration")]
-    pub fence_wait: Duration,
+    /// `None` unless the inventory sets it. Read it through [`Self::fence_timeout`].
+    #[serde(serialize_with = "serialize_limit")]
+    pub fence_wait: Option<Duration>,
     /// Whether a master without peer and quorum waits indefinitely, instead of stepping down after
     /// `fence_wait`. True unless the inventory sets that key.
     pub wait_for_quorum: bool,
@@ -53,10 +55,8 @@ pub struct HaConfig {
     pub fence_handicap: Duration,
     /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's
     /// size.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub reserve_mib: Option<u64>,
     /// Whether the HA agent arms `/dev/watchdog` while its node is Primary.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watchdog: bool,
     pub warm_standby: WarmStandbyMode,
     pub group_commit: GroupCommitMode,
@@ -64,6 +64,11 @@ pub struct HaConfig {
 }
 
 impl HaConfig {
+    /// Returns how long a master tries to get a quorum before it steps down, or begins to wait for one.
+    pub fn fence_timeout(&self) -> Duration {
+        self.fence_wait.unwrap_or(DEFAULT_FENCE_TIMEOUT)
+    }
+
     /// Returns the time by which the tolerated silence exceeds its default.
     pub fn extra_tolerance(&self) -> Duration {
         self.tolerated_silence.saturating_sub(DEFAULT_TOLERATED_SILENCE)
@@ -215,9 +220,7 @@ impl RawHaConfig {
         let tolerated_silence =
             read_tolerated_silence(f, keepalived).unwrap_or(DEFAULT_TOLERATED_SILENCE);
         let wait_for_quorum = f.get("fence_wait").is_none();
-        let mut read_timeout = |key, about, default_ms| {
-            f.key(key, about).duration(TIMEOUT).unwrap_or(Duration::from_millis(default_ms))
-        };
+        let mut read_timeout = |key, about| f.key(key, about).duration(TIMEOUT);
         let mut values = HaConfig {
             witnesses: Vec::new(),
             witness_port,
@@ -226,27 +229,26 @@ impl RawHaConfig {
             promote_wait: read_timeout(
                 "promote_wait",
                 "timeout for promoting the standby to DRBD Primary; default 30s",
-                30_000,
-            ),
+            )
+            .unwrap_or(Duration::from_secs(30)),
             stop_wait: read_timeout(
                 "stop_wait",
                 "how long a stopping mfsmaster may make no progress saving its metadata before it \
                  is killed; default 45s",
-                45_000,
-            ),
+            )
+            .unwrap_or(Duration::from_secs(45)),
             fence_wait: read_timeout(
                 "fence_wait",
                 "how long a master without peer and quorum waits before it steps down; default \
                  unlimited",
-                10_000,
             ),
             wait_for_quorum,
             fence_handicap: read_timeout(
                 "fence_handicap",
                 "how long a DRBD Secondary waits before it requests votes, so that the Primary can \
                  request them first; default 500ms",
-                500,
-            ),
+            )
+            .unwrap_or(Duration::from_millis(500)),
             reserve_mib: None,
             watchdog: false,
             warm_standby: WarmStandbyMode::default(),
@@ -368,4 +370,14 @@ fn serialize_duration<S: serde::Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&duration::format_duration(*value))
+}
+
+fn serialize_limit<S: serde::Serializer>(
+    limit: &Option<Duration>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    match limit {
+        Some(limit) => serialize_duration(limit, serializer),
+        None => serializer.serialize_str("unlimited"),
+    }
 }

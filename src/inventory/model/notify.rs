@@ -15,7 +15,6 @@ pub struct NotifyConfig {
     pub to: Vec<String>,
     pub webhook: Option<WebhookConfig>,
     pub ca: Option<Secret>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Secret>,
 }
 

@@ -7,7 +7,6 @@ use super::*;
 pub struct RepositoryConfig {
     pub moosefs: MooseFsSource,
     pub elrepo: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub base_url: Option<String>,
     pub elrepo_mirror: Option<PackageMirror>,
     pub fastestmirror: bool,

@@ -39,6 +39,7 @@ pub struct BackupSchedule {
     #[serde(skip)]
     pub directory_at: SourcePosition,
     pub schedule: Schedule,
+    #[serde(serialize_with = "serialize_retention")]
     pub keep: Retention,
     /// A shell command, which may contain credentials.
     pub after: Option<Secret>,
@@ -61,6 +62,7 @@ pub struct SnapshotSchedule {
     /// The directory, also if the inventory names a tenant.
     pub path: String,
     pub schedule: Schedule,
+    #[serde(serialize_with = "serialize_retention")]
     pub keep: Retention,
     /// A shell command that copies each new snapshot. It may contain credentials.
     pub after: Option<Secret>,
@@ -301,6 +303,16 @@ fn serialize_optional_schedule<S: serde::Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&schedule.map_or_else(|| "never".to_owned(), String::from))
+}
+
+/// Writes every count, including those that the nodes' files omit while they are zero.
+fn serialize_retention<S: serde::Serializer>(
+    keep: &Retention,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let Retention { last, hourly, daily, weekly, monthly, yearly } = *keep;
+    let names = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
+    serializer.collect_map(names.into_iter().zip([last, hourly, daily, weekly, monthly, yearly]))
 }
 
 /// Reads a `keep` mapping. Returns `None` if it is absent or invalid.

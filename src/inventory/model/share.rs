@@ -7,10 +7,14 @@ use crate::inventory::export_option::KNOWN_EXPORT_OPTIONS;
 use crate::inventory::stored_secret::SecretKind;
 
 /// One line of mfsexports.cfg.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ExportRule {
     /// `*`, address, `a.b.c.d/len`, or `from-to`.
     pub network: String,
+    /// Whether the inventory omits the network. In a [`Cluster`], such an export has become one
+    /// line for each range of the inventory's machines that it admits.
+    #[serde(skip)]
+    pub is_implicit: bool,
     /// `/`, `/sub/folder`, or `.` for the meta file system.
     pub path: String,
     /// All options except `password`, in order, such as `rw`, `alldirs` and `maproot=0`.
@@ -64,7 +68,8 @@ impl ExportRule {
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
         let network = read_network(
             f,
-            "clients that may mount the export: *, an address, a.b.c.d/len or from-to; default *",
+            "clients that may mount the export: *, an address, a.b.c.d/len or from-to; default: \
+             the machines of the inventory, and of the tenants' clients only those that need it",
         );
         let path = f.required_key(
             "path",
@@ -79,11 +84,31 @@ impl ExportRule {
             .key("password", "password a client must give, or `md5 DIGEST`")
             .warn_if_empty("clients need no password")
             .cluster_secret(SecretKind::ExportPassword, rule::validate_export_password);
-        Some(Located::new(
-            Self { network, path: path?, options: options.unwrap_or_default(), password },
-            f.at,
-        ))
+        Some(Located::new(Self::new(network, path?, options.unwrap_or_default(), password), f.at))
     }
+
+    /// Creates an export, which is implicit if it has no `network`.
+    pub fn new(
+        network: Option<String>,
+        path: String,
+        options: Vec<String>,
+        password: Option<Secret>,
+    ) -> Self {
+        let is_implicit = network.is_none();
+        Self { network: network.unwrap_or_default(), is_implicit, path, options, password }
+    }
+
+    /// Returns a copy of the export for another network.
+    pub fn for_network(&self, network: &str) -> Self {
+        Self { network: network.to_owned(), ..self.clone() }
+    }
+}
+
+/// Returns the options of a default export, a tenant's, or one that `export add` writes.
+pub fn default_export_options(path: &str) -> Vec<String> {
+    let options: &[&str] =
+        if path == META_PATH { &["rw"] } else { &["rw", "alldirs", "maproot=0"] };
+    options.iter().map(|option| (*option).to_owned()).collect()
 }
 
 impl TopologyEntry {
@@ -110,12 +135,11 @@ fn read_rack(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Opti
     reader.read_valid_text(tree, label, rule::validate_rack_name).map(|name| Rack::Name(name.value))
 }
 
-/// Reads the `network` key, which limits who may mount. It defaults to `*`, which admits everybody.
-pub fn read_network(f: &mut FieldReader<'_, '_>, about: &'static str) -> String {
+/// Reads the `network` key, which says who may mount.
+pub fn read_network(f: &mut FieldReader<'_, '_>, about: &'static str) -> Option<String> {
     f.key("network", about)
-        .warn_if_empty("every address is allowed")
+        .warn_if_empty("only machines of the inventory are admitted")
         .read_with(ValueShape::Text, read_network_text)
-        .unwrap_or_else(|| "*".to_owned())
 }
 
 /// Reads a network. Warns about the prefix length 0, which mfsmaster takes for a single address,

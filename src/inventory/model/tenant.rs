@@ -1,6 +1,7 @@
 //! The `tenants` section of the inventory. See [`Tenant`].
 
 use super::*;
+use crate::inventory::model::share::default_export_options;
 use crate::inventory::stored_secret::SecretKind;
 
 /// A business or team with its own directory, export and mounts.
@@ -16,7 +17,6 @@ pub struct Tenant {
     #[serde(skip)]
     pub keeps_mode: bool,
     pub goal: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
     /// Seconds.
     pub trashtime: Option<u32>,
@@ -63,7 +63,11 @@ impl RawTenant {
                 read_permissions,
             );
 
-        let network = share::read_network(f, "addresses that may mount the directory; default *");
+        let network = share::read_network(
+            f,
+            "addresses that may mount the directory; default: the nodes that mount it, or else all \
+             machines of the inventory",
+        );
         let password = f
             .key("password", "password of the tenant's export, or `md5 DIGEST`")
             .warn_if_empty("clients need no password")
@@ -109,8 +113,7 @@ impl RawTenant {
             ..ClientMount::with_defaults(point.value.clone())
         };
 
-        let options =
-            options.unwrap_or_else(|| ["rw", "alldirs", "maproot=0"].map(str::to_owned).to_vec());
+        let options = options.unwrap_or_else(|| default_export_options(&folder));
         let tenant = Tenant {
             name,
             folder: folder.clone(),
@@ -124,7 +127,7 @@ impl RawTenant {
             clients: clients.iter().map(|c| c.value.clone()).collect(),
             mount: point.value,
         };
-        let export = ExportRule { network, path: folder, options, password };
+        let export = ExportRule::new(network, folder, options, password);
         Some(Self { at: f.at, export, clients, mount: Located::new(mount, point.at), tenant })
     }
 
@@ -165,7 +168,7 @@ impl RawTenant {
     /// Reads the key `quota`, which must leave room for one chunk.
     fn read_quota(f: &mut FieldReader<'_, '_>) -> Option<Located<u64>> {
         let about = "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be \
-                     used; the export of / needs the option `admin`";
+                     used";
         f.key("quota", about)
             .warn_if_empty("the tenant can fill the cluster")
             .read_with(ValueShape::Size, read_quota)
@@ -173,14 +176,6 @@ impl RawTenant {
 }
 
 impl Tenant {
-    /// Returns whether the tenant has a goal, a storage class, a trash time or a quota.
-    pub fn has_settings(&self) -> bool {
-        self.goal.is_some()
-            || self.class.is_some()
-            || self.trashtime.is_some()
-            || self.quota.is_some()
-    }
-
     /// Returns whether `directory` is the tenant's directory or lies inside it.
     pub fn contains_directory(&self, directory: &str) -> bool {
         relative_path(directory, &self.folder).is_some()

@@ -12,7 +12,6 @@ pub struct VirtualIp {
     pub has_prefix: bool,
     pub interface: Option<String>,
     pub name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<VipCommand>,
 }
 

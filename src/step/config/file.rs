@@ -5,10 +5,11 @@ use node_files::PACKAGED_SUFFIX;
 
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
-use crate::inventory::layout::SIGNATURE;
+use crate::inventory::layout::{RETIRED_SECRETS, SIGNATURE};
 use crate::inventory::password::digest_digits;
+use crate::inventory::retired_secrets::find_retired_secret;
 use crate::inventory::secret::Secret;
-use crate::step::{ActionKind, HostAction, StepRefusal, StepView};
+use crate::step::{ActionKind, HostAction, StepRefusal, StepView, facts_of};
 
 /// The desired content, mode and owner of a file on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,7 +101,7 @@ pub fn lines_without_comments(text: &str) -> impl Iterator<Item = &str> {
 ///
 /// # Errors
 /// Refuses if the path was not surveyed, is not a regular file, is on a read-only file system or is
-/// itself a mount point.
+/// itself a mount point. Also refuses to write secrets from an inventory that a rotation has outdated.
 pub fn ensure_file(
     view: &StepView,
     mut file: ManagedFile,
@@ -122,6 +123,10 @@ pub fn ensure_file(
         FileFact::Directory(_) => return Err(not_a_file_refusal(&file.path, "a directory")),
         FileFact::Other(kind) => return Err(not_a_file_refusal(&file.path, kind)),
     };
+
+    if !file.secrets.is_empty() {
+        ensure_no_retired_secret(view)?;
+    }
 
     if let Some(mount) =
         view.facts.mounts.containing_mount(&file.path).filter(|mount| mount.is_read_only())
@@ -178,6 +183,26 @@ pub fn ensure_file(
     }))
 }
 
+/// Refuses if a master has recorded that a secret of the inventory was replaced. It may have leaked.
+fn ensure_no_retired_secret(view: &StepView) -> Result<(), StepRefusal> {
+    let records =
+        view.cluster.masters().into_iter().filter_map(|master| {
+            facts_of(view.state, &master.name)?.files.content(RETIRED_SECRETS)
+        });
+    let mut retired = records.filter_map(|record| find_retired_secret(view.cluster, record));
+
+    retired.next().map_or(Ok(()), |purpose| {
+        Err(StepRefusal {
+            found: format!("this inventory is outdated: its {purpose} was replaced by a rotation"),
+            fix:
+                "get the inventory and the secret files from whoever rotated the secrets; if they \
+                  are lost, replace the outdated ones with `mfsctl rotate-secrets`, and name \
+                  exports and tenants if their passwords are among them"
+                    .to_owned(),
+        })
+    })
+}
+
 /// Returns a guarded action that renames `path` to `<path>.packaged`, in case a package installed
 /// earlier in this run has created it. Returns `None` unless the survey found the path missing: the
 /// replacement of an existing file is shown in the diff.
@@ -227,7 +252,9 @@ mod tests {
     use super::*;
     use crate::fact::mount::MountEntry;
     use crate::inventory::layout::high_availability::{HA_CONF, HA_SCRIPT};
-    use crate::step::testing::StepFixture;
+    use crate::inventory::model::Cluster;
+    use crate::inventory::retired_secrets::record_retired_secrets;
+    use crate::step::testing::{StepFixture, expect_refusal, step_planner};
 
     const OLD_CONFIG: &str = "# Written by mfsctl.\n  # Old.\nA=1\n";
     const NEW_CONFIG: &str = "# Written by mfsctl.\nA=1\n# New.\n";
@@ -257,6 +284,36 @@ mod tests {
         assert_eq!(markers_of_write("# By hand.\nA=1\n", file()), MARKERS);
         assert_eq!(markers_of_write(OLD_CONFIG, file().with_mode(0o600)), MARKERS);
         assert_eq!(markers_of_write(OLD_CONFIG, file().with_owner("root", "mfs")), MARKERS);
+    }
+
+    #[test]
+    fn no_secret_is_written_from_an_inventory_that_a_rotation_has_outdated() {
+        type Rotation = fn(&mut Cluster, Secret);
+        let rotations: [(&str, &str, &str, Rotation); 5] = [
+            ("node3", "chunkserver-config", "moosefs.auth", |c, new| c.moosefs.auth = new),
+            ("node1", "master-config", "moosefs.auth", |c, new| c.moosefs.auth = new),
+            ("node1", "drbd-config", "drbd.secret", |c, new| c.drbd.secret = new),
+            ("node3", "witness", "ha.witness_secret", |c, new| c.ha.witness_secret = new),
+            ("node1", "exports", "tenant", |c, new| {
+                c.exports.iter_mut().rfind(|e| e.password.is_some()).unwrap().password = Some(new)
+            }),
+        ];
+
+        for (node, step, purpose, rotate) in rotations {
+            let mut world = StepFixture::new();
+            // One value may serve several purposes.
+            world.cluster.drbd.secret = world.cluster.moosefs.auth.clone();
+            let outdated = world.cluster.clone();
+            rotate(&mut world.cluster, Secret::new("a-new-random-secret"));
+            let record = record_retired_secrets(&outdated, &world.cluster, "salt").join("\n");
+            world.set_file("node2", RETIRED_SECRETS, &record, 0o600);
+            assert!(!record.contains(outdated.moosefs.auth.expose()));
+            assert!(!world.plan(node, step_planner(step)).actions().is_empty(), "{step}");
+
+            world.cluster = outdated;
+            let outcome = world.plan(node, step_planner(step));
+            assert!(expect_refusal(&outcome).found.contains(purpose), "{step}: {outcome:?}");
+        }
     }
 
     #[test]

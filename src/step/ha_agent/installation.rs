@@ -453,7 +453,7 @@ mod tests {
     fn timeouts_are_rounded_up_to_whole_seconds() {
         let mut world = StepFixture::new();
         world.cluster.ha.stop_wait = std::time::Duration::from_millis(500);
-        world.cluster.ha.fence_wait = std::time::Duration::from_millis(1500);
+        world.cluster.ha.fence_wait = Some(std::time::Duration::from_millis(1500));
         let text = render_outcome(&world.plan("node1", step_planner("ha-files")));
         assert!(text.contains("| STOP_WAIT=1\n") && text.contains("| FENCE_WAIT=2\n"), "{text}");
     }

@@ -54,8 +54,17 @@ pub const STEPS: &[StepDefinition] = &[
 ];
 
 /// The stages of `provision` that would create metadata, or that need a serving master.
-pub const STAGES_SKIPPED_BEFORE_RESTORE: [&str; 7] =
-    ["metadata", "serving", "standby", "metaloggers", "joined", "in-sync", "rebuilt"];
+pub const STAGES_SKIPPED_BEFORE_RESTORE: [&str; 9] = [
+    "metadata",
+    "serving",
+    "standby",
+    "metaloggers",
+    "joined",
+    "protection",
+    "in-sync",
+    "rebuilt",
+    "tenants",
+];
 
 const REBUILD_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/examine.sh"),

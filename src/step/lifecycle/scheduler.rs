@@ -6,7 +6,6 @@ use serde_json::json;
 
 use crate::fact::HostFacts;
 use crate::fact::ha_agent::master_client_port;
-use crate::inventory::export::{find_copy_export, find_snapshot_exports};
 use crate::inventory::layout::moosefs::port_for_metaloggers;
 use crate::inventory::layout::scheduler as layout;
 use crate::inventory::model::{Node, NodeRole};
@@ -69,12 +68,8 @@ fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     let config = build_config(view);
     let mut config_file =
         ManagedFile::new(layout::CONFIG_FILE, format!("{:#}\n", json!(config))).with_mode(0o600);
-    let secrets = [
-        &config.after_backup_secret,
-        &config.export_password,
-        &config.vip_export_password,
-        &config.copy_export_password,
-    ];
+    let secrets =
+        [&config.after_backup_secret, &config.export_password, &config.copy_export_password];
     let commands = config.copy_commands.iter().map(|command| &command.command_secret);
     for secret in secrets.into_iter().flatten().chain(commands) {
         config_file = config_file.with_secret(&Secret::new(json!(secret).to_string()));
@@ -146,10 +141,7 @@ fn build_config(view: &StepView) -> JobsConfig {
 
     let makes_snapshots = is_master && !cluster.jobs.snapshots.is_empty();
     let expose = |secret: &Option<Secret>| secret.as_ref().map(|secret| secret.expose().to_owned());
-    let [export_password, vip_export_password] =
-        find_snapshot_exports(&cluster.exports, [view.node.address, cluster.vip.address])
-            .filter(|_| makes_snapshots)
-            .map_or([None, None], |exports| exports.map(|export| expose(&export.password)));
+    let password_if = |is_needed: bool, password| expose(&is_needed.then_some(password));
 
     let copy_commands = cluster.snapshots_copied_by(&view.node.name).filter_map(|snapshot| {
         Some(CopyCommand {
@@ -157,9 +149,7 @@ fn build_config(view: &StepView) -> JobsConfig {
             command_secret: expose(&snapshot.after)?,
         })
     });
-    let copy_export = cluster
-        .copies_snapshots(view.node)
-        .then(|| find_copy_export(&cluster.exports, view.node.address));
+    let copies_snapshots = cluster.copies_snapshots(view.node);
 
     let backup = cluster.backup_schedule().filter(|_| cluster.stores_backups(view.node));
     JobsConfig {
@@ -175,11 +165,9 @@ fn build_config(view: &StepView) -> JobsConfig {
         removed_nodes,
         jobs,
         after_backup_secret: backup.and_then(|backup| expose(&backup.after)),
-        vip_export_password: vip_export_password
-            .filter(|password| Some(password) != export_password.as_ref()),
-        export_password,
+        export_password: password_if(makes_snapshots, cluster.admin_password()),
         copy_commands: copy_commands.collect(),
-        copy_export_password: copy_export.flatten().and_then(|export| expose(&export.password)),
+        copy_export_password: password_if(copies_snapshots, cluster.copy_password()),
     }
 }
 
@@ -241,7 +229,6 @@ fn removal_actions(view: &StepView) -> Vec<HostAction> {
 mod tests {
     use super::*;
     use crate::inventory::layout::high_availability::HA_PROGRAM;
-    use crate::inventory::model::ExportRule;
     use crate::step::moosefs::departure::{DepartureRequest, apply_request_to_facts};
     use crate::step::testing::{StepFixture, action_titles, reference_cluster_with_jobs};
 
@@ -332,7 +319,6 @@ mod tests {
             config["jobs"][0]["task"]["backup"]["keep"].to_string(),
             r#"{"last":0,"hourly":24,"daily":7,"weekly":4}"#
         );
-        assert_eq!(config.get("vip_export_password"), None);
     }
 
     /// A released node program would ignore `monthly`, and remove the monthly backups.
@@ -351,21 +337,15 @@ mod tests {
     }
 
     #[test]
-    fn each_source_address_gets_the_password_of_its_export() {
-        let mut cluster =
-            reference_cluster_with_jobs("{snapshots: [{path: /a, schedule: daily, keep: 1}]}");
-        let addresses = [cluster.node("node1").unwrap().address, cluster.vip.address];
-        cluster.exports = Vec::from(addresses.map(|address| ExportRule {
-            network: address.to_string(),
-            path: "/".to_owned(),
-            options: vec!["rw".to_owned(), "maproot=0".to_owned()],
-            password: Some(Secret::new(format!("for-{address}"))),
-        }));
+    fn only_a_master_gets_the_password_that_can_write() {
+        let jobs = "{snapshots: [{path: /a, schedule: daily, keep: 1, after: upload}]}";
+        let world = StepFixture::for_cluster(reference_cluster_with_jobs(jobs));
+        let passwords = |node| {
+            let config = build_config(&world.view(node));
+            [config.export_password, config.copy_export_password].map(|text| text.map(Secret::new))
+        };
 
-        let config = build_config(&StepFixture::for_cluster(cluster).view("node1"));
-        for address in addresses {
-            let expected = format!("for-{address}");
-            assert_eq!(config.export_password_for(address.into()), Some(expected.as_str()));
-        }
+        assert_eq!(passwords("node1"), [Some(world.cluster.admin_password()), None]);
+        assert_eq!(passwords("node3"), [None, Some(world.cluster.copy_password())]);
     }
 }

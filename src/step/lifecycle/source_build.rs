@@ -105,7 +105,18 @@ fn installation_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
     let title =
         format!("make the MooseFS programs in {} the packaged ones", directories.join(", "));
     actions.push(script_action(title, &["supersede"], &directories));
+
+    let title = "hide the secrets in the old configuration from other users";
+    actions.push(script_action(title, &["restrict"], &config_paths(&package_move.programs)));
     Ok(actions)
+}
+
+/// Returns the configuration files of `programs`, and their copies for the packages.
+fn config_paths(programs: &[SourceBuiltProgram]) -> Vec<String> {
+    let of_program = |program: &SourceBuiltProgram| {
+        [program.config_path.clone(), format!("/etc/mfs/{}.cfg", program.process.name)]
+    };
+    Vec::from_iter(BTreeSet::from_iter(programs.iter().flat_map(of_program)))
 }
 
 /// Returns the directories into which the builds have installed their daemons and tools.
@@ -172,4 +183,45 @@ pub fn restart_master_action(cluster: &Cluster, program: &SourceBuiltProgram) ->
     let title = "restart mfsmaster with the packaged program";
     let head = ["restart_master", &program.path, &master_client_port(cluster).to_string()];
     script_action(title, &head, program.process.launcher.as_slice()).with_timeout(RESTART_TIMEOUT)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+    use super::*;
+    use crate::fact::testing::FakeNodeDir;
+    use crate::step::testing::run_locally;
+
+    #[test]
+    fn old_configuration_with_secrets_stays_readable_only_for_its_daemon() {
+        // The name, the content, and the mode that the file must get.
+        let files = [
+            (
+                "mfsmaster.cfg",
+                "AUTH_CODE = a\nWORKING_USER = nobody\nWORKING_GROUP = 4711\n",
+                0o640,
+            ),
+            ("mfsexports.cfg", "* / rw,password=a\n", 0o640),
+            ("mfsexports.cfg.old", "* / rw,md5pass=a\n", 0o640),
+            ("mfsmount.cfg", "mfspassword=a\n", 0o640),
+            ("mfsmaster.cfg.sample", "# AUTH_CODE = mfspassword\n", 0o644),
+        ];
+        let dir = FakeNodeDir::with_files(&files.map(|(name, content, _)| (name, content)));
+        for (name, ..) in files {
+            fs::set_permissions(dir.path_of(name), Permissions::from_mode(0o644)).unwrap();
+        }
+
+        let without_lock = SCRIPT.replace("take_lock && ", "");
+        let arguments = ["restrict", &dir.path_of("mfsmaster.cfg"), &dir.path_of("mfsmissing.cfg")];
+        let output = run_locally(&script_command(&without_lock, &arguments));
+
+        assert!(output.status.success(), "{output:?}");
+        let metadata = |name| fs::metadata(dir.path_of(name)).unwrap();
+        for (name, _, mode) in files {
+            assert_eq!(metadata(name).mode() & 0o777, mode, "{name}");
+        }
+        assert_eq!(["mfsmaster.cfg", "mfsexports.cfg"].map(|name| metadata(name).gid()), [4711; 2]);
+    }
 }

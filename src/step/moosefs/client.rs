@@ -131,6 +131,7 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
 
     actions.extend(options_file_actions(view)?);
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
+    actions.extend(remove_dropped_options_files(view, fstab));
     let mounted: Vec<String> = fstab.lines().map(mount_option::strip_deferred_options).collect();
     let is_there = |entry: &FstabEntry| {
         mounted.contains(&mount_option::strip_deferred_options(&entry.to_line()))
@@ -153,6 +154,19 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
     actions.extend(fstab_write);
     actions.extend(fstab::reload_systemd_if_changed(view, fstab_changes));
     Ok(actions)
+}
+
+/// Returns the actions that remove the passwords of mounts that the inventory no longer has.
+fn remove_dropped_options_files(view: &StepView, fstab: &str) -> Vec<HostAction> {
+    let mut dropped = obsolete_mount_points(view);
+    dropped.retain(|path| view.node.mounts.iter().all(|mount| mount.path != *path));
+
+    let mounts = dropped.into_iter().map(ClientMount::with_defaults);
+    let files = mounts.map(|mount| moosefs_layout::mount_options_path(&mount));
+    files
+        .filter(|file| fstab.contains(file))
+        .map(|file| entry::remove_options_file(&file))
+        .collect()
 }
 
 /// Returns the marker which records that the mount at `path` must be remounted.

@@ -9,8 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::fact::unmanaged::config::parse_exports_config;
+use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::high_availability::{MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER};
-use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::layout::moosefs::{
+    self as moosefs_layout, OWN_EXPORTS_HEADING, split_exports,
+};
 use crate::inventory::model::{ClientMount, Cluster, ExportRule, Node, NodeRole};
 use crate::inventory::password::{format_export_option, is_same_password, password_digest};
 use crate::inventory::secret::Secret;
@@ -23,6 +26,8 @@ use crate::step::{
 };
 
 const TEMPLATE: &str = include_str!("../../../playbooks/files/mfsexports.cfg.j2");
+/// The line before each export whose network follows from the inventory's machines.
+const IMPLICIT_COMMENT: &str = "# For machines of the inventory:\n";
 const MASTER_MARKERS: [&str; 2] = [MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER];
 
 pub const STEPS: &[StepDefinition] = &[StepDefinition {
@@ -57,13 +62,23 @@ pub(in crate::step) fn plan_exports(view: &StepView) -> Result<StepOutcome, Step
     ))
 }
 
-/// Renders `mfsexports.cfg` from the inventory's exports, followed by the `transitional` ones.
+/// Renders `mfsexports.cfg` from the inventory's exports, followed by the `transitional` ones
+/// and mfsctl's own.
 fn render_exports_cfg(
     view: &StepView,
     transitional: &[ExportRule],
 ) -> Result<ManagedFile, StepRefusal> {
-    let all: Vec<&ExportRule> = view.cluster.exports.iter().chain(transitional).collect();
-    let lines: Vec<Value> = all.iter().copied().map(export_template_value).collect();
+    let own = view.cluster.own_exports();
+    let users: Vec<&ExportRule> = view.cluster.exports.iter().chain(transitional).collect();
+
+    let user_lines = users.iter().map(|export| {
+        export_template_value(export, if export.is_implicit { IMPLICIT_COMMENT } else { "" })
+    });
+    let own_lines = own.iter().enumerate().map(|(at, export)| {
+        export_template_value(export, if at == 0 { OWN_EXPORTS_HEADING } else { "" })
+    });
+    let lines = Vec::from_iter(user_lines.chain(own_lines));
+
     let content = template::render_template(
         "mfsexports.cfg.j2",
         TEMPLATE,
@@ -73,7 +88,55 @@ fn render_exports_cfg(
         .with_mode(0o640)
         .with_owner("root", "mfs")
         .with_marker(MASTER_RELOAD_MARKER);
-    Ok(all.iter().filter_map(|e| e.password.as_ref()).fold(file, ManagedFile::with_secret))
+    let mut passwords: Vec<&Secret> =
+        users.into_iter().chain(&own).filter_map(|export| export.password.as_ref()).collect();
+    passwords.dedup();
+    Ok(passwords.into_iter().fold(file, ManagedFile::with_secret))
+}
+
+/// The users' exports that a cluster has, and those that the step `exports` replaces them with.
+pub struct ExportChange {
+    pub current: Vec<ExportRule>,
+    pub planned: Vec<ExportRule>,
+}
+
+impl ExportChange {
+    /// Returns `None` for a cluster whose masters have no exports from mfsctl yet.
+    pub fn observe(cluster: &Cluster, state: &ClusterState) -> Option<Self> {
+        let active = active_master(cluster, state);
+        let text = [active, cluster.peer(active)].into_iter().find_map(|master| {
+            let text = facts_of(state, &master.name)?.files.content(moosefs_layout::EXPORTS_CFG);
+            text.filter(|text| text.contains(SIGNATURE))
+        })?;
+
+        let transitional = outdated_exports_in_use(cluster, state, text);
+        let planned = cluster.exports.iter().cloned();
+        Some(Self {
+            current: parse_installed_exports(text),
+            planned: planned.chain(transitional.into_iter().map(|(export, _)| export)).collect(),
+        })
+    }
+
+    /// Returns the exports that admit somebody whom the planned ones and those in `removed` do not.
+    /// Those that only follow the inventory's machines are left out.
+    pub fn narrowed(&self, removed: &[ExportRule]) -> Vec<&ExportRule> {
+        let kept = [&self.planned, removed].concat();
+        let explicit = self.current.iter().filter(|export| !export.is_implicit);
+        explicit.filter(|export| !kept.contains(export) && !export.is_covered_by(&kept)).collect()
+    }
+}
+
+/// Parses the users' exports in a file that mfsctl has written.
+fn parse_installed_exports(text: &str) -> Vec<ExportRule> {
+    let mut exports = Vec::new();
+    for (at, part) in split_exports(text).0.split(IMPLICIT_COMMENT).enumerate() {
+        let mut lines = parse_exports_config(part).0;
+        if let Some(first) = lines.first_mut() {
+            first.is_implicit = at > 0;
+        }
+        exports.extend(lines);
+    }
+    exports
 }
 
 /// Returns the existing exports whose passwords the inventory no longer has, but which a client may
@@ -103,21 +166,14 @@ fn revoked_exports(view: &StepView, transitional: &[ExportRule]) -> Vec<String> 
         .content(moosefs_layout::EXPORTS_CFG)
         .filter(|_| view.facts.moosefs.is_running("mfsmaster"))
         .unwrap_or_default();
-    let stays = |network: &str, path: &str| {
-        view.cluster
-            .exports
-            .iter()
-            .chain(transitional)
-            .any(|e| e.network == network && e.path == path)
-    };
+    let kept = [&view.cluster.exports, transitional].concat();
 
-    let place = |line: &str| {
-        let mut words = line.split_whitespace();
-        let network = words.next().filter(|word| !word.starts_with('#'))?;
-        let path = words.next()?;
-        (!stays(network, path)).then(|| format!("{path} from {network}"))
-    };
-    text.lines().filter_map(place).collect()
+    let mut current = parse_exports_config(text).0;
+    current.retain(|export| {
+        !kept.iter().any(|e| e.network == export.network && e.path == export.path)
+            && !export.is_covered_by(&kept)
+    });
+    current.iter().map(|export| format!("{} from {}", export.path, export.network)).collect()
 }
 
 /// Returns the content of `mfsexports.cfg` on the active master, if it is known.
@@ -133,7 +189,9 @@ fn outdated_exports_in_use<'a>(
     exports_cfg: &str,
 ) -> Vec<(ExportRule, BTreeSet<&'a str>)> {
     let same_place = |first: &ExportRule, second: &ExportRule| {
-        first.network == second.network && first.path == second.path
+        let is_same_network =
+            first.network == second.network || (first.is_implicit && second.is_implicit);
+        is_same_network && first.path == second.path
     };
     let serves = facts_of(state, &active_master(cluster, state).name)
         .is_some_and(|f| f.moosefs.is_running("mfsmaster"));
@@ -164,7 +222,7 @@ fn outdated_exports_in_use<'a>(
             .collect()
     };
     let lines =
-        parse_exports_config(exports_cfg).0.into_iter().map(|old| (dependent_clients(&old), old));
+        parse_installed_exports(exports_cfg).into_iter().map(|old| (dependent_clients(&old), old));
     lines.filter(|(clients, _)| !clients.is_empty()).map(|(clients, old)| (old, clients)).collect()
 }
 
@@ -203,15 +261,15 @@ pub fn replaces_export_password(before: &str, after: &str) -> bool {
     })
 }
 
-/// Returns the template variables for one export's line. An export with neither options nor a
+/// Returns the template variables for one export's line and the `comment` before it. An export with neither options nor a
 /// password gets `ro`.
-fn export_template_value(export: &ExportRule) -> Value {
+fn export_template_value(export: &ExportRule, comment: &str) -> Value {
     let mut options = export.options.clone();
     options.extend(export.password.as_ref().map(format_export_option));
     if options.is_empty() {
         options.push("ro".to_owned());
     }
-    json!({ "network": export.network, "path": export.path, "options": options.join(",") })
+    json!({ "comment": comment, "network": export.network, "path": export.path, "options": options.join(",") })
 }
 
 /// Appends an action that clears the master's reload and restart markers if no mfsmaster runs on
@@ -271,12 +329,14 @@ mod tests {
     fn exports_are_written_in_order_and_passwords_are_marked_secret() {
         let mut world = cluster_with_running_master();
         world.cluster.exports.push(ExportRule {
+            is_implicit: false,
             network: "*".into(),
             path: ".".into(),
             options: vec!["rw".into()],
             password: None,
         });
         world.cluster.exports.push(ExportRule {
+            is_implicit: false,
             network: "10.0.0.1".into(),
             path: "/a".into(),
             options: vec![],
@@ -285,7 +345,7 @@ mod tests {
 
         let outcome = world.plan("node1", plan_exports);
         insta::assert_snapshot!(render_outcome(&outcome));
-        assert_eq!(planned_actions(&outcome)[0].file().unwrap().secrets.len(), 1);
+        assert_eq!(planned_actions(&outcome)[0].file().unwrap().secrets.len(), 2);
     }
 
     #[test]
@@ -314,7 +374,7 @@ mod tests {
         let outcome = world.plan("node1", plan_exports);
         assert_eq!(
             planned_actions(&outcome)[0].file().unwrap().secrets.len(),
-            2,
+            3,
             "the old one is masked too"
         );
 
@@ -352,9 +412,9 @@ mod tests {
             planned_actions(&outcome)[0].file().unwrap().clone()
         };
 
-        assert!(write_with("sesame").content.ends_with("password=sesame\n"));
+        assert!(write_with("sesame").content.contains("password=sesame\n"));
         let file = write_with(&format!("md5 {DIGITS}"));
-        assert!(file.content.ends_with(&format!("maproot=0,md5pass={DIGITS}\n")));
+        assert!(file.content.contains(&format!("maproot=0,md5pass={DIGITS}\n")));
         assert!(!file.content.contains("sesame"), "both forms are one password");
 
         let file = write_with("another");
@@ -378,6 +438,7 @@ mod tests {
         let lines = |node: &str| -> Vec<String> {
             let text = render_outcome(&world.plan(node, plan_exports));
             text.lines()
+                .take_while(|line| !line.contains(OWN_EXPORTS_HEADING.trim()))
                 .filter(|line| line.contains("password="))
                 .map(|line| line.trim_start_matches([' ', '|']).to_owned())
                 .collect()
@@ -421,15 +482,16 @@ mod tests {
     #[test]
     fn plan_names_the_revoked_exports() {
         let mut world = cluster_with_running_master();
-        let tenant = ExportRule { path: "/business9".into(), ..world.cluster.exports[0].clone() };
+        let tenant = ExportRule {
+            path: "/business9".into(),
+            ..world.cluster.exports[0].for_network("10.9.0.0/24")
+        };
         world.cluster.exports.push(tenant);
         world.apply_and_assert_converged("node1", plan_exports);
         world.cluster.exports.pop();
         let text = render_outcome(&world.plan("node1", plan_exports));
         assert!(
-            text.contains(
-                "mfsexports.cfg, which revokes access to /business9 from 172.16.0.0/24\n"
-            ),
+            text.contains("mfsexports.cfg, which revokes access to /business9 from 10.9.0.0/24\n"),
             "{text}"
         );
     }

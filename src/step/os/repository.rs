@@ -16,6 +16,7 @@ use self::rpm::{official_repo_file_url, rpm_repository_actions};
 use crate::fact::release;
 use crate::fact::system::{OsRelease, PackageFamily};
 use crate::inventory::model::{MooseFsSource, NodeRole, VersionLine};
+use crate::step::config::file::ManagedFile;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 pub const STEPS: &[StepDefinition] = &[StepDefinition {
@@ -151,6 +152,13 @@ fn remove_file_if_present(view: &StepView, path: &str) -> Option<HostAction> {
         .map(|_| HostAction::run(format!("remove {path}"), ["rm", "-f", "--", path]))
 }
 
+/// Describes a file that names the repository at `url`. Only root may read it if the URL has
+/// credentials.
+fn repository_file(path: &str, text: String, url: &str) -> ManagedFile {
+    let file = ManagedFile::new(path, text);
+    if url_without_credentials(url) == url { file } else { file.with_mode(0o600) }
+}
+
 /// Returns `url` without the user name and password that it may contain.
 pub fn url_without_credentials(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
@@ -199,6 +207,26 @@ mod tests {
     fn apply_and_render(world: &mut StepFixture, node: &str) -> String {
         render_outcome(&world.plan_and_apply(node, plan_repository))
             .replace(KEY.lines().nth(3).unwrap_or_default(), "…")
+    }
+
+    #[test]
+    fn only_root_can_read_a_file_with_the_credentials_of_a_mirror() {
+        for el_release in [None, Some("7")] {
+            for (url, mode) in
+                [("http://me:pass@10.0.0.1/a", 0o600), ("http://10.0.0.1/a@b", 0o644)]
+            {
+                let mirror = PackageMirror { url: url.into(), ..example_mirror() };
+                let mut world =
+                    fixture_with_source(MooseFsSource::Mirror(mirror.clone()), el_release);
+                world.cluster.repositories.base_url = Some(url.into());
+                world.cluster.repositories.elrepo_mirror = Some(mirror);
+
+                let outcome = world.plan("node1", plan_repository);
+                let files = outcome.actions().iter().filter_map(HostAction::file);
+                let modes = files.filter(|file| file.content.contains(url)).map(|file| file.mode);
+                assert_eq!(Vec::from_iter(modes), vec![mode; el_release.map_or(1, |_| 3)], "{url}");
+            }
+        }
     }
 
     #[test]

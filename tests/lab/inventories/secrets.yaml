@@ -7,7 +7,7 @@ moosefs: {auth: secrets-auth-code}
 keepalived: {password: secvrrp1}
 ha: {witness_secret: secrets-witness-secret}
 exports:
-  - {network: "*", path: /, options: [rw, alldirs, maproot=0], password: secrets-export}
+  - {path: /, options: [rw, alldirs, maproot=0], password: secrets-export}
 chunkservers:
   disks: [{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}]
   settings: {HDD_LEAVE_SPACE_DEFAULT: 128MiB, HDD_TEST_SPEED: 0}

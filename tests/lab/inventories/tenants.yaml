@@ -6,7 +6,7 @@ drbd: {secret: tenants-drbd-secret}
 moosefs: {auth: tenants-auth-code}
 ha: {witness_secret: tenants-witness-secret}
 exports:
-  - {network: 172.16.7.11, path: /, options: [rw, alldirs, admin, maproot=0]}
+  - {network: 172.16.7.11, path: /, options: [rw, alldirs, maproot=0]}
 chunkservers:
   disks: [{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}]
   settings: {HDD_LEAVE_SPACE_DEFAULT: 128MiB, HDD_TEST_SPEED: 0}

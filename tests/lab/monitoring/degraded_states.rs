@@ -12,11 +12,7 @@ use crate::monitoring::doctor::{
 use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy, during_slow_resync};
 
 /// The findings that this small cluster always has, because it has only two witnesses.
-const PERMANENT_FINDINGS: &[&str] = &[
-    "witnesses-few",
-    "security-fixes-missing",
-    "chunks-counting",
-];
+const PERMANENT_FINDINGS: &[&str] = &["witnesses-few", "security-fixes-missing", "chunks-counting"];
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("healthy_cluster_has_only_permanent_findings", |w| {

@@ -5,17 +5,8 @@ use crate::LabScenario;
 use crate::harness::LabWorld;
 use crate::monitoring::doctor::wait_until_finding_is_gone;
 
-const EXPORTS: &str = r#"exports:
-  - {network: "*", path: /, options: [rw, alldirs, maproot=0, admin]}
-  - {network: "*", path: ., options: [rw]}
-clients:
-"#;
-
 pub const SCENARIOS: &[LabScenario] = &[
-    ("the_exports_allow_administration", |w| {
-        w.edit_inventory("clients:\n", EXPORTS);
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
-
+    ("files_are_created_and_the_trash_is_mounted", |w| {
         w.sh(
             "cl",
             "mkdir /mnt/mfs/data && cd /mnt/mfs/data && for name in first second third damaged; do \

@@ -72,13 +72,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("label_changes_that_would_lose_copies_are_refused", |w| {
         const LABEL: &str = "HDD_LEAVE_SPACE_DEFAULT: 128MiB, LABELS: S";
-        const ADMIN: &str = "exports: [{network: \"*\", path: /, options: [rw, alldirs, maproot=0, \
-                             admin]}]\n\
-                             clients:\n";
 
         let accept = ["--accept", "storage-classes"];
-        w.edit_inventory("clients:\n", ADMIN);
-        w.mfsctl(&["provision", "--only", "master-config,serving", "--yes"], 600).assert_exit(0);
         w.sh("cl", "mkdir -p /mnt/mfs/fast && echo 1 >/mnt/mfs/fast/file && sync");
         w.mfsctl(&["class", "create", "fast", "SSD"], 120).assert_exit(3).assert_output(&[
             "SSD is one replica",

@@ -12,9 +12,7 @@ const JOBS: &str = "jobs:
 const CALENDAR_JOB: &str =
     "{path: /archive, schedule: '*:0/2', keep: {last: 2, monthly: 3, yearly: 3}}";
 const EXPORTS: &str = "exports:
-  - {network: 172.16.1.11, path: /, options: [rw, alldirs, admin, maproot=0]}
-  - {network: 172.16.1.41-172.16.1.42, path: /, options: [rw, maproot=0], password: for-masters}
-  - {network: 172.16.1.47, path: /, options: [rw, maproot=0], password: for-virtual-ip}
+  - {network: 172.16.1.11, path: /, options: [rw, alldirs, maproot=0]}
 ";
 const BACKUP_NODES: [&str; 3] = ["m1", "m2", "cs"];
 
@@ -80,6 +78,7 @@ pub const PAUSE_SCENARIOS: &[LabScenario] = &[
 pub const SETTINGS_SCENARIOS: &[LabScenario] = &[
     ("a_calendar_schedule_keeps_monthly_and_yearly_snapshots", |w| {
         let days = "2022-05-01 2022-11-01 2023-03-01 2023-09-10 2023-09-20 2023-10-05 2023-10-25";
+        w.mfsctl(&["eattr", "delete", "immutable", "/.snapshots"], 120).assert_exit(0);
         w.sh(
             "cl",
             &format!(
@@ -100,7 +99,7 @@ pub const SETTINGS_SCENARIOS: &[LabScenario] = &[
         let minute: u8 = times[4]["YYYY-MM-DD-hh".len()..][..2].parse().unwrap();
         assert!(minute.is_multiple_of(2), "{times:?}");
     }),
-    ("snapshots_use_the_export_password_of_their_source_address", |w| {
+    ("snapshots_need_no_export_from_either_source_address", |w| {
         w.edit_inventory("clients:", &format!("{EXPORTS}clients:"));
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
 

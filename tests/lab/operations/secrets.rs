@@ -26,6 +26,10 @@ const TIMEOUT_SECS: u64 = 600;
 /// The longest that a write may take.
 const MAX_STALL_SECS: f64 = 5.0;
 
+/// Counts the exports with a password, without mfsctl's own.
+const COUNT_USER_PASSWORDS: &str =
+    "sed '/own access/q' /etc/mfs/mfsexports.cfg | grep -c password=";
+
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_provisioned_cluster_starts", |w| {
         w.start_cluster();
@@ -89,6 +93,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_secrets_deployed(w, &new.iter().map(String::as_str).collect::<Vec<_>>());
 
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
+
+        let rotated = std::fs::read_to_string(w.inventory_path()).unwrap();
+        std::fs::write(w.inventory_path(), text).unwrap();
+        let with_outdated = w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS);
+        std::fs::write(w.inventory_path(), rotated).unwrap();
+        with_outdated.assert_exit(3).assert_output(&["this inventory is outdated"]);
+
         let told = w.mfsctl(&["status", "-v"], 120);
         assert!(!told.stdout.contains("AUTH_CODE"), "{}", told.stdout);
     }),
@@ -154,16 +165,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["rotate-secrets", "exports", "--yes"], TIMEOUT_SECS)
             .assert_exit(4)
             .assert_output(&["is in use", "`mfsctl provision` finishes the change"]);
-        assert_eq!(
-            w.sh("m1", "grep -c password= /etc/mfs/mfsexports.cfg").trim(),
-            "2",
-            "the old one is valid too"
-        );
+        assert_eq!(w.sh("m1", COUNT_USER_PASSWORDS).trim(), "2", "the old one is valid too");
         assert_client_undisturbed(&client, "password");
 
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         for master in ["m1", "m2"] {
-            assert_eq!(w.sh(master, "grep -c password= /etc/mfs/mfsexports.cfg").trim(), "1");
+            assert_eq!(w.sh(master, COUNT_USER_PASSWORDS).trim(), "1");
             assert_eq!(
                 w.sh(master, "grep -c secrets-export /etc/mfs/mfsexports.cfg || :").trim(),
                 "0"

@@ -143,13 +143,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until("cl1", VERIFY_CHECKSUM, 120);
         w.lab().boot(down).unwrap();
         w.wait_until(other, "drbdadm dstate all | grep -qx UpToDate/UpToDate", 300);
-        wait_until_only_findings(
-            w,
-            &[
-                "witnesses-few",
-                "security-fixes-missing",
-            ],
-        );
+        wait_until_only_findings(w, &["witnesses-few", "security-fixes-missing"]);
     }),
     ("reboot_leaves_nothing_to_provision", |w| {
         // At boot, cloud-init rewrites the host names and device mapper recreates its disk.

@@ -34,6 +34,7 @@ pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w|
     run("mfsctl status").assert_output(&["security-fixes-missing"]);
     w.sh(
         "node1",
-        "grep '^10.0.0.0/24' /etc/mfs/mfsexports.cfg && ! grep '^[*]' /etc/mfs/mfsexports.cfg",
+        "grep '^10.0.0.10-10.0.0.16' /etc/mfs/mfsexports.cfg && ! grep -vE '^#|^10.*,password=' \
+         /etc/mfs/mfsexports.cfg",
     );
 })];

@@ -235,7 +235,11 @@ fn differences(w: &LabWorld, directory: &str) -> Vec<String> {
 /// Makes the daily job take another snapshot today, and returns its name.
 fn take_scheduled_snapshot(w: &LabWorld, directory: &str) -> String {
     let pattern = format!("/mnt/mfs/.snapshots{directory}-auto-*");
-    w.sh("cl", &format!("mv {pattern} /mnt/mfs/.snapshots{directory}-earlier"));
+    let current = w.sh("cl", &format!("basename {pattern}"));
+    let current = format!("/.snapshots/{}", current.trim());
+    let new_name = format!("{}-earlier", &directory[1..]);
+    w.mfsctl(&["snapshot", "rename", &current, &new_name], 120).assert_exit(0);
+    w.wait_until("cl", &format!("! ls -d {pattern}"), 30);
 
     let job = copy_job_name(directory).replace("copy", "snapshot");
     w.sh("m1", &format!("systemctl start --wait mfs-job@{job}"));

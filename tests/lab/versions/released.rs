@@ -31,6 +31,9 @@ const MAX_STALL_SECS: f64 = 4.5;
 /// The same for an update that restarts the chunkservers, as its plan announces.
 const MAX_STALL_WITH_RESTARTS_SECS: f64 = 10.0;
 
+/// The consent that an update needs, because an omitted `exports` admitted every address.
+const CLOSE_EXPORTS: &[&str] = &["--accept", "narrower-exports"];
+
 pub const SCENARIOS: &[LabScenario] = &[
     ("earlier_release_provisions_the_cluster", |w| {
         let earlier = build_earlier_release(w);
@@ -67,10 +70,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         // That takes seconds on the lab, and would count as a stall during the update.
         w.sh("cl", "dd if=/etc/hostname of=/mnt/mfs/first conv=fsync status=none");
         client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
-        assert_provision_without_outage(w, &[]);
+        assert_provision_without_outage(w, CLOSE_EXPORTS);
     }),
     ("earlier_release_reinstalls_its_scripts_without_an_outage", |w| {
         keep_mount_options(w);
+        w.sh("cl", "mkdir /mnt/mfs/saved && echo kept >/mnt/mfs/saved/file");
+        w.mfsctl(&["snapshot", "create", "/saved"], 120).assert_exit(0);
+        lift_snapshot_protection(w);
         let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
         assert_provision_without_outage(
@@ -78,6 +84,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             if w.variant == FIRST_RELEASE { &[] } else { &["--accept-older"] },
         );
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        w.sh("cl", "mfsrmsnapshot /mnt/mfs/.snapshots/saved-* && rmdir /mnt/mfs/.snapshots");
         w.program = today;
     }),
     // The earlier release's HA agent is still running, while DRBD and keepalived already call the
@@ -105,7 +112,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(other, "mfs-ha await serving 5", 120);
         w.lab().boot(&serves).unwrap();
         w.wait_until(other, "drbd | grep -q 'cs:Connected .*ds:UpToDate/UpToDate'", 300);
-        assert_provision_without_outage(w, &[]);
+        assert_provision_without_outage(w, CLOSE_EXPORTS);
     }),
     ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
         assert_only_expected_findings(w);
@@ -145,7 +152,7 @@ pub const MEMORY_COMMIT_SCENARIOS: &[LabScenario] = &[
         client::install_recorder(w, &["cl"], VIP, &[]);
         enable_memory_commit(w);
 
-        assert_provision_without_outage(w, &[]);
+        assert_provision_without_outage(w, CLOSE_EXPORTS);
         wait_for_state(w, &serving_master(w), "restart-pending");
         w.mfsctl(&["status"], 120).assert_output(&["memory-commit-off", "next switchover"]);
 
@@ -166,9 +173,17 @@ pub const MEMORY_COMMIT_SCENARIOS: &[LabScenario] = &[
 
 /// Writes the mount's default options into the inventory, as the manual says for a downgrade.
 fn keep_mount_options(w: &LabWorld) {
-    let options = "options: [mfsioretries=1000000000, mfserroronnospace, mfserroronlostchunk]";
+    let options =
+        "options: [mfsioretries=1000000000, mfserroronnospace, mfserroronlostchunk, nosuid, nodev]";
     assert!(include_str!("../../../docs/install.md").contains(options));
     w.edit_inventory("mounts: [/mnt/mfs]", &format!("mounts: [{{path: /mnt/mfs, {options}}}]"));
+}
+
+/// Makes the snapshots writable, as the manual says for a downgrade.
+fn lift_snapshot_protection(w: &LabWorld) {
+    let command = "eattr delete immutable /.snapshots --recursive";
+    assert!(include_str!("../../../docs/install.md").contains(command));
+    w.mfsctl(&Vec::from_iter(command.split(' ')), 120).assert_exit(0);
 }
 
 /// Runs `provision` while a client writes. Asserts that the client is not disturbed, that the

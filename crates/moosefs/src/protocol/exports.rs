@@ -67,8 +67,6 @@ pub struct SessionRights {
     pub root: bool,
     /// Whether the session may set quotas and create storage classes.
     pub admin: bool,
-    /// Whether the session may delete files and directories, and therefore remove snapshots.
-    pub delete: bool,
 }
 
 /// Returns the `EXPORTS_INFO` request for a master of this version, or `None` for 4.0 to 4.20,

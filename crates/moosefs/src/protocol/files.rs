@@ -13,7 +13,8 @@
 //! version, so responses have the layout of that version.
 
 mod chunks;
-mod restrictions;
+mod directory;
+mod protection;
 mod settings;
 mod status;
 mod trash;
@@ -26,8 +27,9 @@ pub use chunks::{
     CHUNK_SIZE, ChunkCopies, ChunkCopy, ChunkPosition, CopyHistogram, CopyState, RepairCounts,
     WRITE_QUOTA_RESERVE,
 };
+pub use directory::{DirectorySettings, DirectoryState};
 use md5::{Digest, Md5};
-use restrictions::{DisableFlag, ExportRestrictions};
+pub use protection::SNAPSHOT_DIRECTORY;
 pub use settings::{
     EATTR_NAMES, NewStorageClass, PROTECTION_EATTRS, QuotaLimits, SNAPSHOT_EATTR, SetMode,
     SetOutcome, SettingCount, StoragePolicy,
@@ -55,8 +57,6 @@ const GET_RANDOM: u8 = 1;
 const NEW_SESSION: u8 = 2;
 const NEW_META_SESSION: u8 = 5;
 const CLOSE_SESSION: u8 = 6;
-/// The position of the export's restrictions in the response to a registration.
-const RESTRICTIONS_OFFSET: usize = 35;
 
 /// The oldest master whose layouts of classes, sessions and directories this module supports.
 const OLDEST_SUPPORTED_VERSION: ReleaseVersion = ReleaseVersion::new(3, 0, 75);
@@ -81,9 +81,6 @@ pub enum FilesError {
     /// The master rejected the request with this status.
     #[error("{0}")]
     Status(MasterStatus),
-    /// An option of the export forbids the operation. Holds that option, such as `maxgoal=2`.
-    #[error("not permitted: the export has {0}")]
-    ForbiddenByExport(String),
     /// The name is not valid for a file.
     #[error("{:?} is not a valid file name", String::from_utf8_lossy(.0))]
     InvalidName(Vec<u8>),
@@ -97,12 +94,10 @@ pub enum FilesError {
 }
 
 impl FilesError {
-    /// Returns the master's status code, or `None` for other kinds of errors. An operation that the
-    /// export forbids counts as `EPERM`.
+    /// Returns the master's status code, or `None` for other kinds of errors.
     pub fn status(&self) -> Option<MasterStatus> {
         match self {
             Self::Status(status) => Some(*status),
-            Self::ForbiddenByExport(_) => Some(MasterStatus::EPERM),
             _ => None,
         }
     }
@@ -172,7 +167,6 @@ pub struct FileSystemSession<'a> {
     id: u32,
     meta_id: u64,
     export_options: ExportAccessOptions,
-    restrictions: ExportRestrictions,
     next_request_id: u32,
 }
 
@@ -202,7 +196,6 @@ impl<'a> FileSystemSession<'a> {
             id: 0,
             meta_id: 0,
             export_options: ExportAccessOptions::default(),
-            restrictions: ExportRestrictions::default(),
             next_request_id: 0,
         };
 
@@ -245,8 +238,6 @@ impl<'a> FileSystemSession<'a> {
         if kind == SessionKind::Root {
             reader.read_u16()?; // umask
             session.export_options = session.export_options.read_user_mappings(&mut reader)?;
-            let fields = response.get(RESTRICTIONS_OFFSET..).unwrap_or_default();
-            session.restrictions = ExportRestrictions::decode(fields, version);
         }
         Ok(session)
     }
@@ -262,17 +253,7 @@ impl<'a> FileSystemSession<'a> {
             write: !self.export_options.read_only,
             root: self.export_options.root.0 == 0,
             admin: self.export_options.admin,
-            // A master requires both to remove a snapshot.
-            delete: self
-                .ensure_enabled(DisableFlag::UNLINK)
-                .and(self.ensure_enabled(DisableFlag::RMDIR))
-                .is_ok(),
         }
-    }
-
-    /// Fails with [`FilesError::ForbiddenByExport`] if the export disables this operation.
-    fn ensure_enabled(&self, operation: DisableFlag) -> Result<(), FilesError> {
-        self.restrictions.ensure_enabled(operation)
     }
 
     /// Queries the master's complete report on its cluster over this session's connection.
@@ -469,7 +450,7 @@ mod tests {
     fn registration_response(flags: u8, root_uid: u8) -> Vec<u8> {
         let mut answer =
             vec![0, 3, 0, 234, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, flags, 0, 0, 0, 0, 0, root_uid];
-        answer.resize(RESTRICTIONS_OFFSET, 0);
+        answer.resize(35, 0);
         answer.extend([1, 9, 0, 0, 0, 0, 255, 255, 255, 255]); // any goal and any trash time
         answer
     }
@@ -490,6 +471,7 @@ mod tests {
             create_on: None,
             keep_on: places("A"),
             archive: None,
+            archive_min_bytes: 0,
         };
         let three = ReleaseVersion::new(3, 0, 97);
         let four = ReleaseVersion::new(4, 57, 5);
@@ -587,14 +569,8 @@ mod tests {
             .rights()
         };
 
-        assert_eq!(
-            rights(8, 0),
-            SessionRights { write: true, root: true, admin: true, delete: true }
-        );
-        assert_eq!(
-            rights(1, 99),
-            SessionRights { write: false, root: false, admin: false, delete: true }
-        );
+        assert_eq!(rights(8, 0), SessionRights { write: true, root: true, admin: true });
+        assert_eq!(rights(1, 99), SessionRights { write: false, root: false, admin: false });
 
         let refused = FileSystemSession::open(
             ScriptedPeer::from_frames(&[VERSION, (401, &[36])]),

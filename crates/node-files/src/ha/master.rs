@@ -67,6 +67,9 @@ declare_state_files! {
     VOLUME_REWOUND = "rewound", Text, WithData;
     /// The number that mounts must present, in hexadecimal. Absent before the first rewind.
     MOUNT_TOKEN = "mount-token", Text, WithData;
+    /// One line for each `.snapshots` whose existing snapshots `provision` has protected. While it
+    /// exists, the mode of the root directory is left alone.
+    PROTECTED = "protected", Text, WithData;
     /// What the start at that time has cut off or moved away.
     QUARANTINE = "2*", Tree, WithData;
 }

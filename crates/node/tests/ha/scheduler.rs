@@ -52,7 +52,6 @@ fn configure_jobs(
         jobs: jobs.iter().map(job).collect(),
         after_backup_secret: None,
         export_password: None,
-        vip_export_password: None,
         copy_commands: Vec::new(),
         copy_export_password: None,
     };

@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 
 use super::{UnparsedLine, parse_lines};
+use crate::inventory::layout::moosefs::split_exports;
 use crate::inventory::model::{ExportRule, META_PATH, Rack, TopologyEntry};
 use crate::inventory::password::{password_from_digest, password_from_text};
 use crate::inventory::rule;
@@ -16,14 +17,14 @@ const GOAL_OPTIONS: [&str; 2] = ["mingoal", "maxgoal"];
 const CLASS_GROUPS_OPTION: &str = "sclassgroups";
 
 /// Parses the `NETWORK PATH options` lines of mfsexports.cfg, and returns the exports and the lines
-/// that an inventory cannot express.
+/// that an inventory cannot express. mfsctl's own exports are left out.
 ///
 /// The options of a `DEFAULTS` line are added to the lines after it. A comment must have its own
 /// line (`exports_parseline` in exports.c): after options it would become part of the last one, as
 /// a `#` in a password does.
 pub fn parse_exports_config(text: &str) -> (Vec<ExportRule>, Vec<UnparsedLine>) {
     let mut defaults: Vec<String> = Vec::new();
-    let (exports, unparsed) = parse_lines(text, |line| {
+    let (exports, unparsed) = parse_lines(split_exports(text).0, |line| {
         let (network, rest) = split_first_word(line);
         if network.eq_ignore_ascii_case("DEFAULTS") {
             defaults = add_options(&defaults, rest);
@@ -91,7 +92,7 @@ fn parse_export(network: &str, rest: &str, defaults: &[String]) -> Option<Export
     };
 
     let network = normalize_network(network)?;
-    let mut export = ExportRule { network, path, options: Vec::new(), password: None };
+    let mut export = ExportRule::new(Some(network), path, Vec::new(), None);
     for option in add_options(&inherited, own_options) {
         match option.split_once('=') {
             Some(("password", text)) => export.password = Some(password_from_text(text)),

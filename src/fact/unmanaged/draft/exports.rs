@@ -7,7 +7,7 @@ use super::process::control_command;
 use crate::fact::unmanaged::UnmanagedMachine;
 use crate::fact::unmanaged::config::{self, setting_value};
 use crate::fact::unmanaged::remark::{AdoptionRemarks, RemarkSeverity};
-use crate::inventory::layout::moosefs::EXPORTS_CFG;
+use crate::inventory::layout::moosefs::{EXPORTS_CFG, split_exports};
 use crate::inventory::model::ExportRule;
 use crate::inventory::rule::parse_network_range;
 use crate::plural::format_count;
@@ -41,10 +41,14 @@ pub fn draft_exports(
             format!("{path} has no exports"),
             format!(
                 "add the exports to that file, and run `{reload}`: an inventory without exports \
-                 lets every machine mount everything"
+                 lets its machines mount everything"
             ),
         );
-    } else if let Some(loaded) = loaded {
+    } else if let Some(mut loaded) = loaded {
+        // After `remove-ha`, the file still ends with mfsctl's own exports.
+        let own_count = split_exports(active.file_text(path)).1.lines().count();
+        loaded.truncate(loaded.len().saturating_sub(own_count));
+
         let mut usable = Vec::from_iter(
             exports.iter_mut().filter(|rule| parse_network_range(&rule.network) != Some((0, 0))),
         );
@@ -81,7 +85,7 @@ fn find_first_mismatch(exports: &[&mut ExportRule], loaded: &[&ExportEntry]) -> 
 }
 
 /// Returns whether mfsmaster turns `rule` into `entry` (`exports_parseoptions` in exports.c).
-fn is_loaded_as(rule: &ExportRule, entry: &ExportEntry) -> bool {
+pub fn is_loaded_as(rule: &ExportRule, entry: &ExportEntry) -> bool {
     let has = |name: &str| rule.options.iter().any(|option| option == name);
     let access = entry.options;
     let is_same_access = parse_network_range(&rule.network)

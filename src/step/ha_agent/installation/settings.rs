@@ -333,7 +333,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "elected": keepalived::election_address(cluster),
         "promote_wait": seconds(cluster.ha.promote_wait),
         "stop_wait": seconds(cluster.ha.stop_wait),
-        "fence_wait": seconds(cluster.ha.fence_wait),
+        "fence_wait": seconds(cluster.ha.fence_timeout()),
         "fence_handicap_centis": cluster.ha.fence_handicap.as_millis() / 10,
         "settle": election_seconds(cluster),
         "tolerated_silence_ms": cluster.ha.tolerated_silence.as_millis(),

@@ -23,14 +23,13 @@ use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepView};
 
 /// What mfsctl stores on nodes in addition to the managed files that steps write.
-const STATE_PATHS: [&str; 15] = [
+const STATE_PATHS: [&str; 14] = [
     INVENTORY_COPY,
     storage::FORMATTING_DIR,
     maintenance::DIR,
     operations::LOG_DIR,
     operations::BEFORE_REBOOT_LOG,
     operations::AFTER_REBOOT_LOG,
-    moosefs_layout::ADMIN_DIR,
     ha_layout::HA_RUN_DIR,
     alerts::RUN_DIR,
     alerts::VAR_DIR,

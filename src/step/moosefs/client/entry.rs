@@ -9,7 +9,7 @@ use crate::fact::system::{InitSystem, OsRelease};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{ClientMount, MountForm};
 use crate::inventory::mount_option::{
-    HARD_OPTIONS, LONG_WAIT_OPTION, META_OPTION, flag_for_option, option_name,
+    HARD_OPTIONS, LONG_WAIT_OPTION, META_OPTION, RESTRICTIONS, flag_for_option, option_name,
 };
 use crate::inventory::password::format_mount_option;
 use crate::step::config::file::{self, ManagedFile};
@@ -87,6 +87,13 @@ pub(super) fn mount_fstab_entry(
     let is_set = |wait: &str| mount.options.iter().any(|o| option_name(o) == option_name(wait));
     options.extend(waits.iter().filter(|wait| !is_set(wait)).map(|wait| (*wait).to_owned()));
 
+    // mount.fuse would otherwise add `suid` and `dev`.
+    for (restriction, opposites) in RESTRICTIONS {
+        if !has_option(restriction) && !opposites.into_iter().any(has_option) {
+            options.push(restriction.to_owned());
+        }
+    }
+
     options.extend(
         mount
             .options
@@ -145,16 +152,14 @@ fn options_file_action(
                 .with_marker(remount_marker(&mount.path));
             file::ensure_file(view, mount.password.iter().fold(file, ManagedFile::with_secret))
         }
-        _ => {
-            let exists = file::path_exists(view.facts, &path);
-            Ok(exists.then(|| {
-                HostAction::run(
-                    format!("remove {path}"),
-                    ["rm", "-f", "--", &path, &format!("{path}{PREVIOUS_SUFFIX}")],
-                )
-            }))
-        }
+        _ => Ok(file::path_exists(view.facts, &path).then(|| remove_options_file(&path))),
     }
+}
+
+/// Returns the action that removes the options file at `path`, with its previous version.
+pub(super) fn remove_options_file(path: &str) -> HostAction {
+    let previous = format!("{path}{PREVIOUS_SUFFIX}");
+    HostAction::run(format!("remove {path}"), ["rm", "-f", "--", path, &previous])
 }
 
 /// Returns whether a mount has an options file. mfsmount then does not read mfsmount.cfg.
@@ -203,6 +208,24 @@ mod tests {
         let shown = render_outcome(&world.plan("node6", plan_both_client_steps));
         let nfs = shown.lines().find(|l| l.contains("mfsmount /mnt/b fuse ")).unwrap();
         assert!(nfs.contains("_netdev") && !shown.contains("nofail"), "{shown}");
+    }
+
+    #[test]
+    fn set_id_bits_and_devices_need_an_option() {
+        let mut world = unconfigured_client();
+        let mut flags_with = |options: &[&str]| {
+            world.node_mut("node6").mounts[0].options =
+                options.iter().map(|option| (*option).to_owned()).collect();
+            let written = mount_fstab_entries(&world.view("node6")).remove(0).options;
+            let is_flag = |option: &&str| option.ends_with("suid") || option.ends_with("dev");
+            let flags = written.split(',').filter(is_flag).filter(|option| *option != "_netdev");
+            Vec::from_iter(flags).join(",")
+        };
+
+        assert_eq!(flags_with(&[]), "nosuid,nodev");
+        assert_eq!(flags_with(&["suid"]), "nodev,suid");
+        assert_eq!(flags_with(&["dev", "mfssuid"]), "dev,mfssuid");
+        assert_eq!(flags_with(&["nodev"]), "nosuid,nodev");
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use super::keys::{download_key_if_missing, mirror_key_file};
 use super::{
     DOWNLOAD_TIMEOUT, major_version, no_official_repository_refusal, package_family,
-    remove_file_if_present, url_without_credentials,
+    remove_file_if_present, repository_file, url_without_credentials,
 };
 use crate::fact::system::{OsRelease, PackageFamily};
 use crate::inventory::layout::storage::{APT_KEY, APT_LIST, moosefs_mirror};
 use crate::inventory::model::{MooseFsSource, PackageMirror, VersionLine};
-use crate::step::config::file::{self, ManagedFile};
+use crate::step::config::file;
 use crate::step::{HostAction, StepRefusal, StepView};
 
 /// Script that refreshes apt's package lists. Its arguments are the only sources list to use, and
@@ -69,7 +69,8 @@ pub(super) fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>,
         }
     };
 
-    let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}"))
+    let url = moosefs_mirror(view.cluster).map_or("", |mirror| &mirror.url);
+    let list = repository_file(APT_LIST, format!("# written by mfsctl\n{line}"), url)
         .with_marker(APT_UPDATE_MARKER);
     let list = file::ensure_file(view, list)?;
     if list.is_some()

@@ -8,14 +8,14 @@ use super::keys::{
 };
 use super::{
     DOWNLOAD_TIMEOUT, download_action, major_version, no_official_repository_refusal, package_tool,
-    remove_file_if_present,
+    remove_file_if_present, repository_file,
 };
 use crate::fact::system::{OsRelease, PackageFamily};
 use crate::inventory::layout::storage::{
     ELREPO_KEY, ELREPO_REPO, YUM_BASE, YUM_KEY, YUM_OFFICIAL, YUM_REPO,
 };
 use crate::inventory::model::{MooseFsSource, NodeRole, PackageMirror, VersionLine};
-use crate::step::config::file::{self, ManagedFile};
+use crate::step::config::file;
 use crate::step::{HostAction, StepRefusal, StepView};
 
 /// Line that is appended to a `.repo` file that mfsctl downloaded. A file without it belongs to the
@@ -134,7 +134,7 @@ fn ensure_centos7_base_repository(view: &StepView) -> Result<Option<HostAction>,
     let text = [("base", "os"), ("updates", "updates"), ("extras", "extras")]
         .map(|(name, dir)| section(name, dir))
         .join("\n");
-    file::ensure_file(view, ManagedFile::new(YUM_BASE, format!("# written by mfsctl\n{text}")))
+    file::ensure_file(view, repository_file(YUM_BASE, format!("# written by mfsctl\n{text}"), url))
 }
 
 /// Returns the URL of the official `.repo` file for this system and version line, or refuses if
@@ -258,7 +258,7 @@ fn rpm_mirror_actions(
 
     actions.extend(file::ensure_file(
         view,
-        ManagedFile::new(path, text).with_marker(YUM_REFRESH_MARKER),
+        repository_file(path, text, url).with_marker(YUM_REFRESH_MARKER),
     )?);
     Ok(actions)
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 
 use node_files::moosefs::CHUNK_COMMIT_LIBRARY;
 
-use super::{TIMEOUT_SECS, build_earlier_release, list_chunkservers};
+use super::{CLOSE_EXPORTS, TIMEOUT_SECS, build_earlier_release, list_chunkservers};
 use crate::LabScenario;
 use crate::harness::LabWorld;
+use crate::operations::access;
 
 /// Lists the attributes of a disk's directories and chunks.
 const LIST_ATTRIBUTES: &str = "lsattr -d /mnt/mfs1 /mnt/mfs1/?? /mnt/mfs1/??/chunk_*";
@@ -24,7 +25,12 @@ pub const SCENARIOS: &[LabScenario] = {
         provision,
         commands,
         ("status_warns_about_each_chunkserver_without_the_library", assert_status_warns),
+        ("an_outside_client_is_admitted_before_the_exports_close", admit_outside_client),
         upgrade,
+        ("the_outside_client_has_had_no_error", |w| {
+            access::finish_writing(w);
+            access::remove_outsider(w);
+        }),
         ("the_chunkservers_have_loaded_the_library_one_at_a_time", assert_rolling_restart),
         downgrade,
         ("earlier_release_sets_the_attribute_for_synchronous_writes", set_attribute),
@@ -46,6 +52,20 @@ fn assert_status_warns(w: &mut LabWorld) {
         nodes.insert(finding["subject"].as_str().unwrap().to_owned());
     }
     assert_eq!(Vec::from_iter(nodes), list_chunkservers(w), "{findings:#?}");
+}
+
+/// Lets a machine outside the inventory write, and follows the advice of `provision` to admit it.
+fn admit_outside_client(w: &mut LabWorld) {
+    access::create_outsider(w);
+    assert!(access::can_mount(w));
+    access::start_writing(w);
+
+    let refusal = w.mfsctl(&[&["provision", "--yes"], CLOSE_EXPORTS].concat(), 400).assert_exit(3);
+    let advice = refusal.stderr.split('`').find_map(|part| part.strip_prefix("mfsctl export add "));
+    let arguments = format!("export add {} --yes", advice.unwrap());
+    w.mfsctl(&Vec::from_iter(arguments.split(' ')), 400).assert_exit(0);
+
+    w.mfsctl(&["provision", "--yes"], 400).assert_exit(3).assert_output(&["narrower-exports"]);
 }
 
 /// Asserts that every chunkserver runs with the library, and that their last restarts did not

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::{
-    TIMEOUT_SECS, VIP, assert_provision_without_outage, backup_dir, build_earlier_release,
+    CLOSE_EXPORTS, TIMEOUT_SECS, VIP, assert_provision_without_outage, backup_dir,
+    build_earlier_release,
 };
 use crate::LabScenario;
 use crate::chaos::client::{RecorderRun, install_recorder};
@@ -62,13 +63,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         let results = read_results_of_rare_jobs(w);
 
         install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
-        assert_provision_without_outage(w, &[]);
+        assert_provision_without_outage(w, CLOSE_EXPORTS);
         wait_for_new_copies(w);
 
         let current_copies = list_copies(w);
         assert!(current_copies.is_superset(&copies), "{copies:?} became {current_copies:?}");
         assert_eq!(read_results_of_rare_jobs(w), results);
         w.sh("cl", "for at in /mnt/mfs/.snapshots/*; do grep -x kept $at/file || exit; done");
+        w.sh("cl", "for at in /mnt/mfs/.snapshots/*; do ! touch $at/file || exit; done");
     }),
     ("warm_standby_takes_over_after_a_power_cut", |w| {
         let active = serving_master(w);

@@ -359,7 +359,8 @@ impl FileSystemSession<'_> {
     }
 
     /// Makes a file readable again, irreversibly. Each chunk without a readable copy reverts to its
-    /// newest older version, or is replaced with zeros.
+    /// newest older version, or is replaced with zeros. A file in a protected snapshot stays
+    /// protected.
     pub fn repair_file(&mut self, file: Inode) -> Result<RepairCounts, FilesError> {
         let mut request = file.0.to_be_bytes().to_vec();
         append_root_credentials(&mut request);
@@ -370,7 +371,12 @@ impl FileSystemSession<'_> {
             request.push(GIVE_UP);
         }
 
-        let response = self.send_request(REPAIR, &request)?;
+        let response = match self.send_request(REPAIR, &request) {
+            Err(FilesError::Status(MasterStatus::EPERM)) if self.is_protected_copy(file)? => {
+                self.send_unlocked(&[file], (REPAIR, request))?.map_err(FilesError::Status)?
+            }
+            response => response?,
+        };
         let mut reader = PayloadReader::new(REPAIR.name, &response);
         let repaired = RepairCounts {
             unchanged: reader.read_u32()?,

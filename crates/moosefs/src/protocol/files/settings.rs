@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::tree::{DirectoryEntry, Inode, InodeKind};
-use super::{
-    DisableFlag, FileSystemSession, FilesError, MasterStatus, SessionMessage, append_name,
-};
+use super::{FileSystemSession, FilesError, MasterStatus, SessionMessage, append_name};
 use crate::protocol::wire::PayloadReader;
 use crate::protocol::{
     ArchiveRule, ChunkPlacement, ErasureCode, ParsePlacementError, ProtocolError, QuotaState,
@@ -49,8 +47,10 @@ pub const EATTR_NAMES: [&str; 8] = [
 /// The bits of `undeletable`, `appendonly` and `immutable`, which exist since 3.0.113. Only an
 /// export with `admin` may change them.
 pub const PROTECTION_EATTRS: u8 = 0xE0;
+/// The first version with those attributes.
+pub(super) const PROTECTION_EATTRS_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 113);
 /// The bit of `immutable`.
-const IMMUTABLE_EATTR: u8 = 0x80;
+pub(super) const IMMUTABLE_EATTR: u8 = 0x80;
 /// The bit of `snapshot`, which marks everything that belongs to a snapshot.
 pub const SNAPSHOT_EATTR: u8 = 0x10;
 
@@ -108,7 +108,7 @@ pub struct SetOutcome {
 
 impl SetOutcome {
     /// Adds the counts of `other`, saturating on overflow.
-    fn add(&mut self, other: Self) {
+    pub(super) fn add(&mut self, other: Self) {
         self.changed = self.changed.saturating_add(other.changed);
         self.unchanged = self.unchanged.saturating_add(other.unchanged);
         self.refused = self.refused.saturating_add(other.refused);
@@ -172,6 +172,8 @@ pub struct NewStorageClass {
     pub keep_on: ChunkPlacement,
     /// Where and when the chunks of old files are archived.
     pub archive: Option<ArchiveRule>,
+    /// The size below which a file is not archived. MooseFS 3 archives files of any size.
+    pub archive_min_bytes: u64,
 }
 
 impl NewStorageClass {
@@ -183,6 +185,24 @@ impl NewStorageClass {
             create_on: None,
             keep_on: ChunkPlacement::parse(&copies.to_string())?,
             archive: None,
+            archive_min_bytes: 0,
+        })
+    }
+
+    /// Returns the class of this name as MooseFS 4 defines it in a new file system, or `None` for
+    /// other names. It includes `1CP` to `9CP`.
+    pub fn built_in(name: &str) -> Option<Self> {
+        if !["EC4+1", "EC8+1"].contains(&name) {
+            let class = Self::with_copies(name.strip_suffix("CP")?.parse().ok()?).ok()?;
+            return (class.name == name).then_some(class);
+        }
+
+        let placement = ChunkPlacement::parse(name).ok()?;
+        Some(Self {
+            name: name.to_owned(),
+            archive: Some(ArchiveRule { placement, after_hours: 24 }),
+            archive_min_bytes: 512 << 10,
+            ..Self::with_copies(2).ok()?
         })
     }
 
@@ -221,8 +241,15 @@ impl NewStorageClass {
             return Ok(request);
         }
 
-        request.extend([1, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE]);
-        request.extend(short(hours)?.to_be_bytes());
+        if self.archive_min_bytes == 0 {
+            request.extend([1, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE]);
+            request.extend(short(hours)?.to_be_bytes());
+        } else {
+            const ARCHIVE_BY_CHANGE_TIME: u8 = 1;
+            request.extend([4, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE, ARCHIVE_BY_CHANGE_TIME]);
+            request.extend(short(hours)?.to_be_bytes());
+            request.extend(self.archive_min_bytes.to_be_bytes());
+        }
         request.extend([0; 2]); // time in the trash
         request.extend([archive.and_then(|a| a.erasure_code).map_or(0, ErasureCode::to_wire), 0]);
 
@@ -262,15 +289,6 @@ impl FileSystemSession<'_> {
         })
     }
 
-    /// Fails if the export is known to forbid setting this goal or storage class.
-    pub fn ensure_policy_permitted(&self, policy: &StoragePolicy) -> Result<(), FilesError> {
-        self.ensure_enabled(DisableFlag::SETSCLASS)?;
-        match policy {
-            StoragePolicy::Goal(goal) => self.restrictions.check_goal(*goal),
-            StoragePolicy::Class(_) => Ok(()),
-        }
-    }
-
     /// Sets the goal or storage class of a file or directory, with `recursive` including everything
     /// below it.
     pub fn set_policy(
@@ -279,21 +297,14 @@ impl FileSystemSession<'_> {
         policy: &StoragePolicy,
         recursive: bool,
     ) -> Result<SetOutcome, FilesError> {
-        self.ensure_policy_permitted(policy)?;
-        let result = self.apply_setting(SET_CLASS, inode, recursive, &|recursive| match policy {
+        self.apply_setting(SET_CLASS, inode, recursive, &|recursive| match policy {
             StoragePolicy::Goal(goal) => vec![*goal, SetMode::Set.to_wire(recursive)],
             StoragePolicy::Class(name) => {
                 let mut arguments = vec![0xFF, SetMode::Set.to_wire(recursive)];
                 append_name(&mut arguments, name.as_bytes());
                 arguments
             }
-        });
-
-        let is_refused = matches!(result, Err(FilesError::Status(MasterStatus::EPERM)));
-        if is_refused && !self.is_immutable(inode)? {
-            self.restrictions.ensure_all_class_groups()?;
-        }
-        result
+        })
     }
 
     /// Returns whether a file or directory has the attribute `immutable`.
@@ -312,16 +323,6 @@ impl FileSystemSession<'_> {
         self.query_setting(GET_TRASH_TIME, inode, recursive, true, |reader| reader.read_u32())
     }
 
-    /// Fails if the export forbids setting this trash time.
-    pub fn ensure_trash_time_permitted(
-        &self,
-        seconds: u32,
-        mode: SetMode,
-    ) -> Result<(), FilesError> {
-        self.ensure_enabled(DisableFlag::SETTRASH)?;
-        self.restrictions.check_trash_time(seconds, mode)
-    }
-
     /// Sets the trash time of a file or directory, with `recursive` including everything below it.
     /// The master rounds the time up to whole hours.
     pub fn set_trash_time(
@@ -331,7 +332,6 @@ impl FileSystemSession<'_> {
         mode: SetMode,
         recursive: bool,
     ) -> Result<SetOutcome, FilesError> {
-        self.ensure_trash_time_permitted(seconds, mode)?;
         self.apply_setting(SET_TRASH_TIME, inode, recursive, &|recursive| {
             [&seconds.to_be_bytes()[..], &[mode.to_wire(recursive)]].concat()
         })
@@ -371,8 +371,7 @@ impl FileSystemSession<'_> {
         mode: SetMode,
         recursive: bool,
     ) -> Result<SetOutcome, FilesError> {
-        self.ensure_enabled(DisableFlag::SETEATTR)?;
-        if bits & PROTECTION_EATTRS != 0 && self.version() < ReleaseVersion::new(3, 0, 113) {
+        if bits & PROTECTION_EATTRS != 0 && self.version() < PROTECTION_EATTRS_SINCE {
             return Err(FilesError::Impossible(
                 "undeletable, appendonly and immutable need MooseFS 3.0.113".to_owned(),
             ));
@@ -389,11 +388,37 @@ impl FileSystemSession<'_> {
         directory: Inode,
         mode: SetMode,
     ) -> Result<(), FilesError> {
-        self.ensure_enabled(DisableFlag::SETEATTR)?;
-        let request =
-            [&directory.0.to_be_bytes()[..], &[0; 4], &[SNAPSHOT_EATTR, mode.to_wire(true)]]
-                .concat();
-        self.send_request(SET_EATTR, &request).map(drop)
+        let (message, request) = encode_set_eattrs(directory, SNAPSHOT_EATTR, mode, true);
+        self.send_request(message, &request).map(drop)
+    }
+
+    /// Returns those of `trees` in which something has the extra attribute `bit`.
+    pub(super) fn filter_trees_with_eattr(
+        &mut self,
+        trees: &[Inode],
+        bit: u8,
+    ) -> Result<BTreeSet<Inode>, FilesError> {
+        let has_bit = |counts: Vec<SettingCount<u8>>| counts.iter().any(|c| c.value & bit != 0);
+        let large = self.filter_large_directories(trees)?;
+        let small = Vec::from_iter(trees.iter().copied().filter(|tree| !large.contains(tree)));
+        let requests = small.iter().map(|tree| (GET_EATTR, encode_inode_and_flags(*tree, 1)));
+
+        let mut found = BTreeSet::new();
+        for (tree, response) in small.iter().zip(self.send_batch(requests.collect())?) {
+            let payload = match response {
+                Err(MasterStatus::ENOENT) => continue,
+                response => response.map_err(FilesError::Status)?,
+            };
+            if has_bit(decode_setting_counts(GET_EATTR, &payload, false, |r| r.read_u8())?) {
+                found.insert(*tree);
+            }
+        }
+        for tree in large {
+            if has_bit(self.query_eattrs(tree, true)?) {
+                found.insert(tree);
+            }
+        }
+        Ok(found)
     }
 
     /// Queries one setting of a file or directory, with `recursive` including everything below it.
@@ -448,7 +473,7 @@ impl FileSystemSession<'_> {
 
     /// Lists a directory and splits its children into those that one recursive request can cover
     /// and the subdirectories that are too large for that.
-    fn partition_children(
+    pub(super) fn partition_children(
         &mut self,
         directory: Inode,
     ) -> Result<(Vec<DirectoryEntry>, BTreeSet<Inode>), FilesError> {
@@ -521,7 +546,7 @@ impl FileSystemSession<'_> {
     }
 
     /// Returns those of `directories` that contain too many inodes for one recursive request.
-    fn filter_large_directories(
+    pub(super) fn filter_large_directories(
         &mut self,
         directories: &[Inode],
     ) -> Result<BTreeSet<Inode>, FilesError> {
@@ -604,6 +629,16 @@ impl FileSystemSession<'_> {
         let request = class.encode_request(self.version()).map_err(FilesError::Impossible)?;
         self.send_request(CREATE_CLASS, &request).map(drop)
     }
+}
+
+/// Builds the request that adds or clears the extra attributes `bits`, however large the tree is.
+pub(super) fn encode_set_eattrs(
+    inode: Inode,
+    bits: u8,
+    mode: SetMode,
+    recursive: bool,
+) -> (SessionMessage, Vec<u8>) {
+    (SET_EATTR, [&inode.0.to_be_bytes()[..], &[0; 4], &[bits, mode.to_wire(recursive)]].concat())
 }
 
 /// Encodes a request payload that consists of an inode and one byte of mode or flags.

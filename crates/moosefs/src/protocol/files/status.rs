@@ -17,6 +17,7 @@ impl MasterStatus {
     pub const LOCKED: Self = Self(11);
     pub const CHUNKBUSY: Self = Self(14);
     pub const QUOTA: Self = Self(34);
+    pub const BADPASSWORD: Self = Self(37);
     pub const NOTADMIN: Self = Self(49);
     pub const CLASSEXISTS: Self = Self(50);
     pub const NOSUCHCLASS: Self = Self(52);

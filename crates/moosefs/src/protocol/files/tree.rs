@@ -7,7 +7,7 @@ use std::ops::Range;
 use serde::Serialize;
 
 use super::{
-    DisableFlag, FileSystemSession, FilesError, MasterStatus, SessionMessage, SetMode, append_name,
+    FileSystemSession, FilesError, MasterStatus, SessionMessage, SetMode, append_name,
     append_root_credentials,
 };
 use crate::protocol::wire::PayloadReader;
@@ -17,6 +17,8 @@ const LOOKUP: SessionMessage = SessionMessage { name: "FUSE_LOOKUP", command: 40
 const GETATTR: SessionMessage = SessionMessage { name: "FUSE_GETATTR", command: 408 };
 const SETATTR: SessionMessage = SessionMessage { name: "FUSE_SETATTR", command: 410 };
 const MKDIR: SessionMessage = SessionMessage { name: "FUSE_MKDIR", command: 418 };
+const RMDIR: SessionMessage = SessionMessage { name: "FUSE_RMDIR", command: 422 };
+const RENAME: SessionMessage = SessionMessage { name: "FUSE_RENAME", command: 424 };
 const READDIR: SessionMessage = SessionMessage { name: "FUSE_READDIR", command: 428 };
 const APPEND: SessionMessage = SessionMessage { name: "FUSE_APPEND_SLICE", command: 438 };
 const DIRSTATS: SessionMessage = SessionMessage { name: "FUSE_GETDIRSTATS", command: 462 };
@@ -156,7 +158,7 @@ pub struct DirStats {
 
 /// Returns whether `name` is valid in a directory: 1 to 255 bytes, without `/` or NUL, and neither
 /// `.` nor `..`.
-fn is_valid_name(name: &[u8]) -> bool {
+pub(super) fn is_valid_name(name: &[u8]) -> bool {
     (1..=MAX_NAME_LENGTH).contains(&name.len())
         && name != b"."
         && name != b".."
@@ -253,7 +255,7 @@ impl FileSystemSession<'_> {
             return Err(FilesError::InvalidName(name.to_vec()));
         }
         let request = |(parent, name, template): &(Inode, &[u8], InodeAttributes)| {
-            (MKDIR, encode_mkdir(*parent, name, template.mode))
+            encode_mkdir(*parent, name, template.mode)
         };
 
         let responses = self.send_batch(directories.iter().map(request).collect())?;
@@ -275,10 +277,6 @@ impl FileSystemSession<'_> {
             .map(|e| (SETATTR, self.encode_set_ownership(e.inode, &e.attr)))
             .collect();
         for response in self.send_batch(ownership_requests)? {
-            if response == Err(MasterStatus::EPERM) {
-                self.ensure_enabled(DisableFlag::CHOWN)?;
-                self.ensure_enabled(DisableFlag::CHMOD)?;
-            }
             response.map_err(FilesError::Status)?;
         }
         Ok(created)
@@ -291,8 +289,16 @@ impl FileSystemSession<'_> {
         name: &[u8],
         template: InodeAttributes,
     ) -> Result<DirectoryEntry, FilesError> {
-        self.ensure_enabled(DisableFlag::MKDIR)?;
         self.create_directories(&[(parent, name, template)])?.remove(0).map_err(FilesError::Status)
+    }
+
+    /// Gives `inode` the owner, group and mode of `template`.
+    pub fn set_ownership(
+        &mut self,
+        inode: Inode,
+        template: &InodeAttributes,
+    ) -> Result<(), FilesError> {
+        self.send_request(SETATTR, &self.encode_set_ownership(inode, template)).map(drop)
     }
 
     /// Encodes a `FUSE_SETATTR` payload that gives `inode` the owner, group and mode of `template`.
@@ -315,14 +321,10 @@ impl FileSystemSession<'_> {
 
     /// Returns the entries of each directory, in order, without `.` and `..`. A directory that no
     /// longer exists is reported as empty.
-    ///
-    /// # Errors
-    /// [`FilesError::ForbiddenByExport`] if the export has `disable=readdir`.
     pub fn list_directories(
         &mut self,
         directories: &[Inode],
     ) -> Result<Vec<Vec<DirectoryEntry>>, FilesError> {
-        self.ensure_enabled(DisableFlag::READDIR)?;
         let request = |directory: &Inode| {
             let mut request = directory.0.to_be_bytes().to_vec();
             append_root_credentials(&mut request);
@@ -432,7 +434,7 @@ impl FileSystemSession<'_> {
 
     /// Works like [`Self::create_snapshot`], which makes a separate file of each hard link, but
     /// keeps the links. Needs MooseFS 3.0.90.
-    pub fn create_snapshot_with_hard_links(
+    pub(super) fn create_snapshot_with_hard_links(
         &mut self,
         source: Inode,
         directory: Inode,
@@ -449,7 +451,6 @@ impl FileSystemSession<'_> {
         name: &[u8],
         mode: u8,
     ) -> Result<(), FilesError> {
-        self.ensure_enabled(DisableFlag::SNAPSHOT)?;
         if self.lookup_child(directory, name).is_ok() {
             return Err(FilesError::Status(MasterStatus::EEXIST));
         }
@@ -468,7 +469,11 @@ impl FileSystemSession<'_> {
     ///
     /// # Errors
     /// [`MasterStatus::EPERM`] if the entry is not a snapshot or contains other files.
-    pub fn remove_snapshot(&mut self, directory: Inode, name: &[u8]) -> Result<(), FilesError> {
+    pub(super) fn remove_writable_snapshot(
+        &mut self,
+        directory: Inode,
+        name: &[u8],
+    ) -> Result<(), FilesError> {
         const DELETE: u8 = 0x80;
         self.send_snapshot_request(0, directory, name, DELETE)
     }
@@ -496,7 +501,6 @@ impl FileSystemSession<'_> {
 
     /// Appends the chunks of `source` to `target`. The chunks are shared and not copied.
     pub fn append_chunks(&mut self, target: Inode, source: Inode) -> Result<(), FilesError> {
-        self.ensure_enabled(DisableFlag::APPENDCHUNKS)?;
         let mut request = vec![0];
         request.extend(target.0.to_be_bytes());
         request.extend(source.0.to_be_bytes());
@@ -581,13 +585,32 @@ fn decode_directory_entries(
     Ok(entries)
 }
 
-/// Encodes a `FUSE_MKDIR` payload.
-fn encode_mkdir(parent: Inode, name: &[u8], mode: u16) -> Vec<u8> {
+/// Builds the request that creates a directory for root.
+pub(super) fn encode_mkdir(parent: Inode, name: &[u8], mode: u16) -> (SessionMessage, Vec<u8>) {
     let mut request = parent.0.to_be_bytes().to_vec();
     append_name(&mut request, name);
     request.extend(mode.to_be_bytes());
     request.extend([0; 2]); // umask
     append_root_credentials(&mut request);
     request.push(1); // subdirectories inherit the set-group-id bit
-    request
+    (MKDIR, request)
+}
+
+/// Builds the request that removes an empty directory.
+pub(super) fn encode_rmdir(parent: Inode, name: &[u8]) -> (SessionMessage, Vec<u8>) {
+    let mut request = parent.0.to_be_bytes().to_vec();
+    append_name(&mut request, name);
+    append_root_credentials(&mut request);
+    (RMDIR, request)
+}
+
+/// Builds the request that moves an entry. Both places are a directory and a name in it.
+pub(super) fn encode_rename(from: (Inode, &[u8]), to: (Inode, &[u8])) -> (SessionMessage, Vec<u8>) {
+    let mut request = Vec::new();
+    for (directory, name) in [from, to] {
+        request.extend(directory.0.to_be_bytes());
+        append_name(&mut request, name);
+    }
+    append_root_credentials(&mut request);
+    (RENAME, request)
 }

@@ -7,15 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fs;
-use std::net::TcpStream;
 use std::time::Duration;
-
-use moosefs::protocol::files::{FileSystemSession, FilesError, SessionKind};
 
 use super::context::StepContext;
 use crate::data::metadata::locks::list_chunks_locked_at;
 use crate::host::machine::unix_time;
+use crate::tools::own_access::open_session;
 
 /// How long mfsmaster may take to answer. Locks that expire sooner are left alone, because their
 /// chunks could be deleted meanwhile.
@@ -37,7 +34,7 @@ pub fn release_orphaned_locks(context: &StepContext, vip_added_at: u64) {
 }
 
 fn try_release(context: &StepContext, vip_added_at: u64) -> Result<usize, Box<dyn Error>> {
-    let mut session = open_writable_session(context)?;
+    let mut session = open_session(&context.settings, TIMEOUT)?;
 
     let at = unix_time().cast_unsigned() + TIMEOUT.as_secs();
     let result = list_chunks_locked_at(&context.settings.data_path, at).and_then(|locks| {
@@ -64,55 +61,9 @@ fn select_orphaned(locks: BTreeMap<u64, u64>, mount_table: &str, vip_added_at: u
     orphaned.map(|(chunk, _)| chunk).collect()
 }
 
-/// Opens a session through any export of `/` that lets this node write.
-fn open_writable_session(
-    context: &StepContext,
-) -> Result<FileSystemSession<'static>, Box<dyn Error>> {
-    let address = context.master_address().ok_or("invalid virtual IP")?;
-    let exports = fs::read_to_string(context.settings.master_cfg.with_file_name("mfsexports.cfg"))?;
-
-    for password in list_root_passwords(&exports) {
-        let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-
-        match FileSystemSession::open(
-            stream,
-            SessionKind::Root,
-            node_files::moosefs::ADMIN_MOUNT,
-            password,
-        ) {
-            Ok(session) if session.rights().write => return Ok(session),
-            Ok(session) => session.close(),
-            Err(FilesError::Status(_)) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Err("no export of / lets this master write".into())
-}
-
-/// Returns the password, if any, of each export of `/` in the text of `mfsexports.cfg`.
-fn list_root_passwords(exports: &str) -> impl Iterator<Item = Option<&str>> {
-    exports.lines().filter_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
-        [network, "/", options, ..] if !network.starts_with('#') => {
-            Some(options.split(',').find_map(|option| option.strip_prefix("password=")))
-        }
-        _ => None,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_exports_of_the_root_are_tried() {
-        let exports = "#* / rw,password=old\n\
-                       *\t/\tro\n\
-                       * /tenant rw,password=theirs\n\
-                       10.0.0.0/24\t/\trw,password=ours,maproot=0\n";
-
-        assert_eq!(Vec::from_iter(list_root_passwords(exports)), [None, Some("ours")]);
-    }
 
     #[test]
     fn a_local_client_keeps_the_locks_that_it_may_have_got_after_the_wait() {

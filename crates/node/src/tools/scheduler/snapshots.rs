@@ -10,7 +10,7 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use jobs::{CLOCK_TOLERANCE_SECONDS, CopyTime, Job, JobResult, Retention};
 use moosefs::protocol::ReleaseVersion;
-use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, MasterStatus, SessionKind};
+use moosefs::protocol::files::{FileSystemSession, Inode, SNAPSHOT_DIRECTORY, SessionKind};
 
 use super::context::{JobContext, JobError, failed_at, utc_offset};
 use super::exchange::fetch_states;
@@ -18,9 +18,8 @@ use crate::data::warm;
 use crate::host::files;
 use crate::host::machine::unix_time;
 
-/// The directory and the format of the time are those of `mfsctl snapshot create`, so that
-/// `mfsctl snapshot list` shows both kinds.
-const SNAPSHOT_DIRECTORY: &str = ".snapshots";
+/// The format of the time is that of `mfsctl snapshot create`, so that `mfsctl snapshot list` shows
+/// both kinds.
 const TIME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
 /// The length of the time at the end of a snapshot's name.
 const TIME_BYTES: usize = "2026-11-24-192000Z".len();
@@ -58,7 +57,7 @@ pub fn make_snapshot(
     context.update_state(|state| other_states.into_iter().for_each(|other| state.merge(other)))?;
 
     let stream = context.connect_to_master(context.config.client_port)?;
-    let password = context.config.export_password_for(stream.local_addr()?.ip());
+    let password = context.config.export_password.as_deref();
     let mut session = FileSystemSession::open(
         stream,
         SessionKind::Root,
@@ -128,7 +127,9 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
             .inode;
 
         let directory_path = source_path.with_file_name(SNAPSHOT_DIRECTORY);
-        let directory = open_snapshot_directory(session, backup::parent_directory(source_path))
+        let directory = session
+            .lookup_path(backup::parent_directory(source_path).as_os_str().as_bytes())
+            .and_then(|parent| session.open_snapshot_directory(&parent))
             .map_err(failed_at(&directory_path))?;
         Ok(Self { context, session, source_path, source, directory_path, directory })
     }
@@ -215,7 +216,7 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
             self.session.query_stats(self.source).map_err(failed_at(self.source_path))?.inodes,
         )?;
         self.session
-            .create_snapshot_with_hard_links(self.source, self.directory, name.as_bytes())
+            .create_protected_snapshot(self.source, self.directory, name.as_bytes(), true)
             .map_err(failed_at(&self.directory_path))
     }
 
@@ -235,8 +236,9 @@ impl<'a, 'session> SnapshotSeries<'a, 'session> {
             if state.is_being_copied(&self.context.config.jobs, &self.path_of(name)) {
                 continue;
             }
-            if let Err(error) = self.session.remove_snapshot(self.directory, name.as_bytes()) {
-                let advice = "if it was changed or protected, rename it or delete it yourself";
+            if let Err(error) = self.session.remove_snapshot(self.path_of(name).as_bytes()) {
+                let advice =
+                    "`mfsctl snapshot remove` tells why, and `mfsctl snapshot rename` keeps it";
                 result = Err(failed_at(&self.directory_path.join(name))(format!(
                     "this expired snapshot cannot be removed ({error}): {advice}"
                 )));
@@ -256,23 +258,6 @@ fn check_size(context: &JobContext, inodes: u32) -> Result<(), JobError> {
     }
     warm::check_memory(&context.ha_settings()?, u64::from(inodes) * MEMORY_BYTES_PER_INODE)
         .map_err(|reason| JobError::Failed(reason.text))
-}
-
-/// Returns the snapshot directory in `parent`. A new one gets the owner and the mode of `parent`.
-fn open_snapshot_directory(
-    session: &mut FileSystemSession,
-    parent: &Path,
-) -> Result<Inode, FilesError> {
-    let parent = session.lookup_path(parent.as_os_str().as_bytes())?;
-    let name = SNAPSHOT_DIRECTORY.as_bytes();
-    let entry = match session.lookup_child(parent.inode, name) {
-        Err(FilesError::Status(MasterStatus::ENOENT)) => session
-            .create_directories(&[(parent.inode, name, parent.attr)])?
-            .remove(0)
-            .map_err(FilesError::Status),
-        found => found,
-    };
-    Ok(entry?.inode)
 }
 
 fn format_time(seconds: i64) -> String {

@@ -42,6 +42,11 @@ impl CopyingMaster {
         assert_jobs_command(&self.0.node, env, &format!("run {job}"), status, message);
     }
 
+    /// Makes the snapshots writable, as an operator can.
+    fn lift_protection(&self) {
+        self.0.sh("bin/mfsdeleattr -r -f immutable mnt/top/.snapshots");
+    }
+
     fn copy_record(&self) -> JobRecord {
         saved_state(&self.0.node).records["copy"].clone()
     }
@@ -95,6 +100,7 @@ fn a_snapshot_expires_only_after_its_copy() {
     master.run("snapshot", 0, "-auto-");
 
     // The snapshot becomes an old one, which the next run would remove.
+    master.lift_protection();
     master.0.sh("cd mnt/top/.snapshots && mv 项* '项 目-auto-2001-01-01-120000Z' && cd - && \
          sed -i 's/auto-[0-9-]*Z/auto-2001-01-01-120000Z/g' run/mfs-jobs/state.json");
     master.set_command(r#"touch "$S/started"; until [ -e "$S/end" ]; do sleep 0.1; done"#);
@@ -137,6 +143,7 @@ fn a_failure_has_the_end_of_the_output_without_the_password() {
 fn a_snapshot_that_is_removed_under_the_command_is_no_success() {
     for mfsmaster in RealMfsmaster::find_all() {
         let master = CopyingMaster::with_snapshot(&mfsmaster);
+        master.lift_protection();
         master
             .set_command(r#"ls "$MFS_SNAPSHOT"; rm -r "$S/mnt/top/.snapshots/$MFS_SNAPSHOT_NAME""#);
 
@@ -156,6 +163,7 @@ fn the_command_gets_neither_an_empty_snapshot_nor_a_link() {
     master.run("copy", 0, "has succeeded");
     assert!(master.copy_record().last_success.unwrap().was_empty);
 
+    master.lift_protection();
     master.0.sh(r#"name=$(echo mnt/top/.snapshots/*); rmdir "$name"; ln -s "$PWD/etc" "$name""#);
     master.run("copy", 1, "symbolic link");
     assert!(!master.0.node.exists("started"));

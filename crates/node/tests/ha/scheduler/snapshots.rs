@@ -28,6 +28,7 @@ fn only_expired_and_unchanged_snapshots_of_the_job_are_removed() {
         run_job(0, "/.snapshots/项 目-auto-20");
 
         let current = pair.sh("ls mnt/.snapshots");
+        pair.sh("! touch mnt/.snapshots/*/file && bin/mfsdeleattr -f immutable mnt/.snapshots");
         pair.sh(r#"for day in 2001-01-01 auto-2001-01-01 auto-2001-01-03 auto-2001-01-05; do
                 bin/mfsmakesnapshot 'mnt/项 目' "mnt/.snapshots/项 目-$day-120000"
             done
@@ -39,6 +40,7 @@ fn only_expired_and_unchanged_snapshots_of_the_job_are_removed() {
             .concat()
             + &current;
         assert_eq!(pair.sh("ls mnt/.snapshots/*/file | cut -d/ -f3"), expected);
+        pair.sh("for file in mnt/.snapshots/*/file; do ! touch \"$file\" || exit; done");
     }
 }
 
@@ -96,4 +98,31 @@ fn the_snapshots_of_a_released_version_expire() {
     assert_jobs_command(&pair.node, env, "run snapshot", 0, "Z\n");
 
     assert_eq!(pair.sh("sleep 1; ls mnt/.snapshots | cut -d - -f 1-3").trim(), "data-auto-2030");
+}
+
+#[test]
+fn existing_snapshots_are_protected_and_the_root_becomes_sticky_once() {
+    for (mfsmaster, flag) in RealMfsmaster::find_all().iter().zip(["", "--keep-root-mode"]) {
+        let pair = WarmPair::new(mfsmaster);
+        pair.sh(
+            "mkdir -p data/.mfs-ha && cd mnt && mkdir -p data own/.snapshots/daily .snapshots && \
+             touch data/file && ../bin/mfsmakesnapshot data .snapshots/plain && \
+             ../bin/mfsmakesnapshot data .snapshots/changed && touch .snapshots/changed/added",
+        );
+        let protect = |arguments: &str| {
+            let mut command = pair.command("./mfs-ha");
+            let output =
+                command.arg("protect").args(arguments.split_whitespace()).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+            pair.sh("stat -c %a mnt").trim().to_owned()
+        };
+
+        let mode = protect(&format!("{flag} /.snapshots /own/.snapshots /missing/.snapshots"));
+
+        assert_eq!(mode, if flag.is_empty() { "1777" } else { "777" });
+        pair.sh("cd mnt/.snapshots && for f in plain/file changed/added new; do ! touch $f || exit; done");
+        pair.sh("rm -r mnt/own && chmod 0777 mnt && chmod -t mnt");
+        assert_eq!(protect("/later/.snapshots"), "777");
+        assert_eq!(pair.sh("cat data/.mfs-ha/protected").lines().count(), 4);
+    }
 }

@@ -37,9 +37,14 @@ impl WarmPair {
         avoid_the_full_hour();
 
         let node = MasterSandbox::without_witnesses("node1");
-        for program in
-            ["mfsmaster", "mfsmount", "mfsmakesnapshot", "mfssetquota", "mfssettrashtime"]
-        {
+        for program in [
+            "mfsmaster",
+            "mfsmount",
+            "mfsmakesnapshot",
+            "mfsdeleattr",
+            "mfssetquota",
+            "mfssettrashtime",
+        ] {
             let command = mfsmaster.command(program);
             let wrapper = format!("bin/{program}");
             let words: Vec<_> = [command.get_program()]
