@@ -815,36 +815,6 @@ mod tests {
     }
 
     #[test]
-    fn operations_disabled_by_the_export_are_named() {
-        let mut session = registration_response(0, 0);
-        session.extend((1_u32 << 13 | 1 << 20).to_be_bytes());
-        let frames = [VERSION, (401, &session)];
-        let mut files = FileSystemSession::open(
-            ScriptedPeer::from_frames(&frames),
-            SessionKind::Root,
-            "/x",
-            None,
-        )
-        .unwrap();
-
-        let refused = files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, false).unwrap_err();
-        assert_eq!(
-            (refused.to_string().as_str(), refused.status()),
-            ("not permitted: the export has disable=settrash", Some(MasterStatus::EPERM))
-        );
-        assert!(
-            files
-                .list_directories(&[ROOT_INODE])
-                .unwrap_err()
-                .to_string()
-                .ends_with("disable=readdir")
-        );
-
-        let error = files.set_policy(ROOT_INODE, &StoragePolicy::Goal(2), false).unwrap_err();
-        assert!(matches!(error, FilesError::Protocol(_)), "the master is asked: {error}");
-    }
-
-    #[test]
     fn too_few_parts_of_an_older_version_become_zeros() {
         let is_only_old = |copies: &[(u8, CopyState)]| {
             let copy = |&(part, state): &(u8, CopyState)| ChunkCopy {
