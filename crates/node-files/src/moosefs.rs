@@ -67,12 +67,13 @@ declare_files! {
     MOUNT_GUARD_UNIT_FILE = "/etc/systemd/system/mfs-mount-guard.service", Clients, Text, WithCluster;
     /// The mount points that it guards, one per line.
     GUARDED_MOUNTS = "/etc/mfs/guarded-mounts", Clients, Text, WithCluster;
+    /// Holds the temporary mount through which mfsctl 1 creates the tenants' directories.
+    ADMIN_DIR = "/run/mfsctl-admin", Clients, Tree, WithHa;
+    /// That mount, whose name marks a session as mfsctl's own.
+    ADMIN_MOUNT = "/run/mfsctl-admin/mnt", Clients, Special, WithHa;
     /// The tenants' directories that mfsctl 1 has created, one per line. It is no longer read.
     TENANTS_STAMP = "/var/lib/mfsctl/tenants", Clients, Secret, WithCluster;
 }
-
-/// The mount point that marks a session as mfsctl's own. Nothing is mounted there.
-pub const ADMIN_MOUNT: &str = "/run/mfsctl-admin/mnt";
 
 /// The line of [`EXPORTS_CFG`] that mfsctl's own exports follow.
 pub const OWN_EXPORTS_HEADING: &str =
