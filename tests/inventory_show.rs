@@ -55,6 +55,7 @@ const MOVED: &[(&str, &str)] = &[
     ("/nodes/0/ssh/identity", "/nodes/0/ssh/identities"),
     ("/nodes/0/disks", "/nodes/2/disks"),
     ("/nodes/0/instances", "/nodes/2/instances"),
+    ("/nodes/2/instances/0/port", "/nodes/2/instances/0/settings/CSSERV_LISTEN_PORT"),
     ("/nodes/2/instances/0/disks", "/nodes/2/disks"),
     ("/nodes/0/mounts", "/nodes/3/mounts"),
 ];
