@@ -344,6 +344,7 @@ mod tests {
             backup_mode("global_common.conf", "common {\n  net { shared-secret \"x\"; }\n}\n"),
             0o640
         );
+        assert_eq!(backup_mode("a.list", "deb http://me:x@10.0.0.1/debian ./\n"), 0o640);
         assert_eq!(backup_mode("hosts", "# no secret\n127.0.0.1 localhost\n"), 0o644);
     }
 

@@ -106,6 +106,21 @@ fn settings_reach_into_snapshots_and_leave_them_protected() {
 }
 
 #[test]
+fn a_repair_reaches_into_snapshots_and_leaves_them_protected() {
+    let cluster = cluster_with_snapshot();
+    run(&cluster, "goal set 1 /home/data --yes");
+    cluster.run_shell("for n in {1..20}; do echo content >home/data/$n; done");
+    run(&cluster, "snapshot create /home/data --to /home/.snapshots/damaged");
+    cluster.run_shell(&format!("kill -KILL $(cat {}/chunkserver44.pid)", cluster.dir().display()));
+    assert!(holds_eventually(|| exit_code(&cluster, "file check /home/.snapshots") == 1));
+
+    run(&cluster, "file repair --all --without node4 --yes");
+
+    run(&cluster, "file check /home/.snapshots");
+    assert_protected(&cluster, "damaged first");
+}
+
+#[test]
 fn a_refused_removal_leaves_the_protection_and_a_full_quota_prevents_none() {
     let cluster = cluster_with_snapshot();
     run(&cluster, "eattr set undeletable /home/data/sub/file");

@@ -81,6 +81,17 @@ pub const SCENARIOS: &[LabScenario] = &[
             ),
         );
     }),
+    ("no_user_can_change_a_snapshot_of_the_old_version", |w| {
+        w.sh("cl", "install -d -o 1501 /mnt/mfs/own");
+        let as_owner = "cd /mnt/mfs && setpriv --reuid 1501 --regid 1501 --clear-groups";
+        w.sh("cl", &format!("{as_owner} touch own/file"));
+
+        w.mfsctl(&["snapshot", "create", "/own", "--to", "/.snapshots/own"], 120).assert_exit(0);
+
+        w.wait_until("cl", "test -e /mnt/mfs/.snapshots/own/file", 10);
+        assert_ne!(w.try_sh("cl", &format!("{as_owner} rm -f .snapshots/own/file"), 60).0, 0);
+        w.mfsctl(&["snapshot", "remove", "/.snapshots/own", "--yes"], 120).assert_exit(0);
+    }),
     ("old_version_switches_over_while_a_client_writes", |w| {
         client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
         let client = RecorderRun::start(w, "cl", "cl", "moved".to_owned());
