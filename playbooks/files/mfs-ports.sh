@@ -15,7 +15,7 @@ block='priority 2100009422 action block'
 # Prints the policies that the file asks for, as arguments of `ip xfrm policy add`.
 #
 # The kernel keeps one policy for each selector. IPv4 is blocked in two halves, because the HA
-# agent's hold has the selector for the whole.
+# agent's hold has the selector for the whole. Only IPv4 exempts the loopback interface by itself.
 wanted_policies() {
   has_ipv6=0
   [ ! -e /proc/net/if_inet6 ] || has_ipv6=1
@@ -30,7 +30,9 @@ wanted_policies() {
       for (i = 2; i <= NF; i++) policy(index($i, "/") ? $i : $i "/32", "0.0.0.0/0", allow)
       policy("0.0.0.0/0", "0.0.0.0/1", block)
       policy("0.0.0.0/0", "128.0.0.0/1", block)
-      if (has_ipv6) policy("::/0", "::/0", block)
+      if (!has_ipv6) next
+      policy("::1/128", "::/0", allow)
+      policy("::/0", "::/0", block)
     }' "$config"
 }
 

@@ -45,8 +45,8 @@ impl PortRule {
 /// Builds the probe. On a node that neither needs nor has a filter, it starts no process.
 pub fn port_filter_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
     let ports = if cluster.firewall { node_ports(cluster, node) } else { Vec::new() };
-    let numbers: String = ports.iter().map(|port| format!(" {}", port.number)).collect();
-    ShellProbe { name: NAME.to_owned(), script: format!("set --{numbers}\n{SCRIPT}") }
+    let numbers = Vec::from_iter(ports.iter().map(|port| port.number.to_string())).join(" ");
+    ShellProbe { name: NAME.to_owned(), script: format!("set -- {numbers}\n{SCRIPT}") }
 }
 
 /// Parses the output of [`port_filter_probe`].
@@ -84,4 +84,46 @@ pub fn is_blocked(facts: &HostFacts, port: u16, source: Ipv4Addr) -> bool {
 /// Parses `a.b.c.d/len`, or a single address.
 pub fn parse_prefix(text: &str) -> Option<Ipv4Net> {
     text.parse().ok().or_else(|| text.parse::<Ipv4Addr>().ok().map(Ipv4Net::from))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::testing::{StepFixture, run_with_stubs};
+
+    /// Runs the probe of node3 on a machine whose `ip` is this script. The machine has the
+    /// configuration `9422 …` and `9522 …`, and a chunkserver that listens on any port.
+    fn probe_with_ip(ip: &str) -> PortFilterFacts {
+        let dir = tempfile::tempdir().unwrap();
+        let config = dir.path().join("mfs-ports.conf");
+        std::fs::write(&config, "# comment\n9422 10.0.0.0/24\n9522 10.0.0.0/24\n").unwrap();
+
+        let cluster = StepFixture::new().cluster;
+        let script = port_filter_probe(&cluster, cluster.node("node3").unwrap())
+            .script
+            .replace(CONFIG_FILE, config.to_str().unwrap())
+            .replace("/usr/local/sbin/mfs-ports", "false");
+        let argv = ["sh".to_owned(), "-c".to_owned(), format!("probe() {{\n{script}\n}}; probe")];
+        let stubs = [("ip", ip), ("ss", r#"echo 'users:(("mfschunkserver",pid=7,fd=3))'"#)];
+
+        parse_port_filter(&String::from_utf8_lossy(
+            &run_with_stubs(dir.path(), &stubs, &argv).stdout,
+        ))
+    }
+
+    #[test]
+    fn the_probe_finds_the_filters_policies_and_its_former_ports() {
+        let facts = probe_with_ip("echo 'dir in action block priority 2100009422 ptype main'");
+        assert!(facts.has_policies);
+        assert!(!facts.is_loaded);
+        assert_eq!(facts.lingering_ports, [9522]);
+
+        assert!(!probe_with_ip("echo 'dir in action block priority 0 ptype main'").has_policies);
+    }
+
+    #[test]
+    fn a_failed_listing_is_not_taken_for_an_empty_one() {
+        let facts = probe_with_ip("echo 'Protocol not supported' >&2; exit 1");
+        assert_eq!(facts.failure.as_deref(), Some("Protocol not supported"));
+    }
 }

@@ -101,7 +101,9 @@ mod tests {
     use jobs::{JobRecord, JobResult, JobsState};
 
     use super::*;
-    use crate::health::testing::{evaluate_without_release_notice, healthy_report};
+    use crate::health::testing::{
+        evaluate_without_release_notice, healthy_report, load_port_filters,
+    };
     use crate::step::testing::reference_cluster_with_jobs;
 
     fn finding_ids(report: &ClusterReport) -> Vec<&'static str> {
@@ -113,7 +115,8 @@ mod tests {
     fn the_inventory_of_the_demo_causes_no_finding() {
         let text = include_str!("../../../inventory/lab.yaml");
         let inventory = crate::inventory::parse_inventory_text("lab.yaml", text).unwrap().cluster;
-        let report = ClusterReport { inventory, ..healthy_report() };
+        let mut report = ClusterReport { inventory, ..healthy_report() };
+        load_port_filters(&mut report);
 
         assert_eq!(finding_ids(&report), [""; 0]);
     }
@@ -124,6 +127,8 @@ mod tests {
             inventory: reference_cluster_with_jobs("{backup: {nodes: [node3]}}"),
             ..healthy_report()
         };
+        load_port_filters(&mut report);
+
         let last_success =
             Some(JobResult { time: report.observed_at - 60 * age_minutes, ..JobResult::default() });
         let record = JobRecord {
@@ -185,6 +190,7 @@ mod tests {
             "{external_backups: true, snapshots: [{path: /a, schedule: daily, keep: 1, after: up}]}",
         );
         let mut report = ClusterReport { inventory, ..healthy_report() };
+        load_port_filters(&mut report);
         assert_eq!(finding_ids(&report), [""; 0]);
 
         report.node_mut("node3").removed = true;
