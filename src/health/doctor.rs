@@ -238,7 +238,7 @@ mod tests {
             findings
                 .iter()
                 .filter_map(|f| f.id.map(|id| format!("{id} {}", f.subject)))
-                .filter(|t| t != "protocol-open cluster" && t != "security-fixes-missing cluster")
+                .filter(|t| t != "security-fixes-missing cluster")
                 .collect()
         }
     }
@@ -277,16 +277,9 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_cluster_has_one_notice() {
+    fn a_healthy_cluster_has_no_problem() {
         let fixture = DoctorFixture::new();
         assert_eq!(fixture.problem_labels(), Vec::<String>::new());
-        assert_eq!(fixture.evaluate().iter().filter(|f| f.id == Some("protocol-open")).count(), 1);
-        assert!(
-            fixture
-                .evaluate()
-                .iter()
-                .any(|f| f.message.ends_with("node1:9419, node1:9425, node2:9419, node2:9425"))
-        );
         assert!(crate::health::is_healthy(&fixture.evaluate()));
     }
 
@@ -405,9 +398,8 @@ mod tests {
                 c.drift[0].refusal =
                     Some(StepRefusal { found: "/dev/sdb holds xfs".into(), fix: "look".into() })
             }),
-            ("gui-open cluster", |c| {
-                c.world.cluster.moosefs.version = crate::inventory::model::VersionLine::V4
-            }),
+            ("protocol-open cluster", |c| c.world.cluster.firewall = false),
+            ("protocol-open cluster", |c| c.world.cluster.exports[0].network = "*".into()),
         ];
         for (expected, inject_fault) in cases {
             assert_eq!(problems_after(inject_fault), [*expected]);
@@ -415,7 +407,19 @@ mod tests {
     }
 
     #[test]
-    fn advice_names_the_specific_node_stages_and_port() {
+    fn the_web_monitor_of_moosefs_4_is_reported_only_if_it_is_public() {
+        let problems = |is_unfiltered| {
+            problems_after(|fixture| {
+                fixture.world.cluster.moosefs.version = crate::inventory::model::VersionLine::V4;
+                fixture.world.cluster.moosefs.cgi_unfiltered = is_unfiltered;
+            })
+        };
+        assert_eq!(problems(false), [""; 0]);
+        assert_eq!(problems(true), ["protocol-open cluster", "gui-open cluster"]);
+    }
+
+    #[test]
+    fn advice_names_the_specific_node_and_stages() {
         let mut fixture = DoctorFixture::new();
         fixture.drift[2].stages = ["firewall", "chunkservers"]
             .map(|stage| (stage.to_owned(), vec!["change a file".to_owned()]))
@@ -433,7 +437,6 @@ mod tests {
             ),
             "{drift}"
         );
-        assert!(fix(&fixture, "protocol-open").contains("port 9421"));
 
         for (ours, says) in [
             (true, "run `mfsctl provision --limit node3 --only firewall`"),
