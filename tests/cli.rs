@@ -116,33 +116,8 @@ fn help_names_the_dangers() {
 
 /// Without an export that admits mfsctl, the commands on files fail before they contact a node.
 #[test]
-fn help_of_file_commands_names_the_exit_status_for_a_missing_export() {
-    let home = tempfile::tempdir().unwrap();
-    let lab = std::fs::read_to_string(LAB_INVENTORY).unwrap();
-    let without = lab
-        .replace("path: /, options", "path: /a, options")
-        .replace("path: ., options", "path: /b, options");
-    let inventory = home.path().join("i.yaml");
-    std::fs::write(&inventory, without).unwrap();
-    for words in [
-        "append-chunks /x /y",
-        "class list",
-        "class set 2 /x",
-        "dir info /x",
-        "eattr get /x",
-        "eattr set noowner /x",
-        "file check",
-        "file info /x",
-        "goal get /x",
-        "quota get",
-        "snapshot create /x",
-        "snapshot list",
-        "sustained list",
-        "trashtime get /x",
-        "trashtime set 1d /x",
-    ] {
-        let (code, err) = run_in_process(inventory.to_str().unwrap(), words);
-        assert_eq!(code, 3, "{words}: {err}");
+fn help_of_file_commands_names_the_exit_status_for_missing_access() {
+    for words in crate::files::FILE_COMMANDS {
         let help = help_text(words);
         let exit_statuses =
             help.split("Exit status: ").nth(1).unwrap_or_else(|| panic!("{words}: {help}"));

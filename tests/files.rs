@@ -42,3 +42,23 @@ pub fn awkward_file_names() -> Vec<Vec<u8>> {
     names.push(vec![b'n'; 255]);
     names
 }
+
+/// A line for each command that does nothing but work on files.
+pub const FILE_COMMANDS: [&str; 16] = [
+    "append-chunks /x /y",
+    "class list",
+    "class set 2 /x",
+    "dir info /x",
+    "eattr get /x",
+    "eattr set noowner /x",
+    "file check",
+    "file info /x",
+    "goal get /x",
+    "quota get",
+    "snapshot create /x",
+    "snapshot list",
+    "sustained list",
+    "trash list",
+    "trashtime get /x",
+    "trashtime set 1d /x",
+];

@@ -115,12 +115,9 @@ fn init_writes_a_private_file_and_never_overwrites_it() {
         (0, "ok: 8 nodes (2 masters, 3 metaloggers, 3 chunkservers, 3 clients)\n", "")
     );
 
-    let admin: Vec<&str> = text.lines().filter(|l| l.ends_with("admin]}")).collect();
-    assert_eq!(
-        admin,
-        ["  - {network: 172.16.0.11, path: /, options: [rw, alldirs, maproot=0, admin]}"],
-        "quotas can be set at once"
-    );
+    let exports = Vec::from_iter(text.lines().filter(|line| line.starts_with("  - {path: ")));
+    assert_eq!(exports.len(), 2);
+    assert!(exports.iter().all(|line| line.contains("password: ") && !line.contains("admin")));
 
     let (status, _, stderr) = run_mfsctl(directory.path(), "inventory init");
     assert_eq!(status, 2);
@@ -351,7 +348,6 @@ fn an_invalid_tenant_command_leaves_the_inventory_unchanged() {
     let minimal = std::fs::read_to_string(example_path("minimal.yaml")).unwrap();
     let flow = minimal.replace("nodes:\n", "tenants: [{name: a}]\nnodes:\n");
     for (text, words, expected) in [
-        (&minimal, "tenant add t1 --client node6", "would change more than the tenant"),
         (&minimal, "tenant add t1 --client node9", "error: --client node9: "),
         (
             &minimal,

@@ -394,12 +394,12 @@ fn a_restriction_without_a_value_causes_a_warning() {
         ),
         (
             example_with("network: 172.16.0.0/24", "network:"),
-            "`network:` has no value, so every address is allowed",
+            "`network:` has no value, so only machines of the inventory are admitted",
         ),
         (example_with_tenant_line("quota:"), "the tenant can fill the cluster"),
         (
             example_with(exports, ""),
-            "`exports:` has no value, so every machine may mount everything",
+            "`exports:` has no value, so the machines of the inventory may mount everything",
         ),
     ]);
 }

@@ -152,10 +152,13 @@ fn tenants_become_exports_and_mounts() {
     assert_eq!(
         lines,
         [
-            "* / rw,alldirs,maproot=0 false",
-            "* . rw false",
-            "* /t1 rw,alldirs,maproot=0 true",
-            "* /x/t2 ro false"
+            "172.16.0.11 / rw,alldirs,maproot=0 false",
+            "172.16.0.41-172.16.0.45 / rw,alldirs,maproot=0 false",
+            "172.16.0.47 / rw,alldirs,maproot=0 false",
+            "172.16.0.41-172.16.0.45 . rw false",
+            "172.16.0.47 . rw false",
+            "172.16.0.11 /t1 rw,alldirs,maproot=0 true",
+            "172.16.0.11-172.16.0.12 /x/t2 ro false"
         ]
     );
 

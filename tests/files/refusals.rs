@@ -239,9 +239,9 @@ fn a_master_without_mfsctls_own_export_is_reported() {
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(&inventory, text.replace("some-drbd-secret", "another-drbd-secret")).unwrap();
 
-    for line in ["goal get /", "trash list"] {
+    for line in super::FILE_COMMANDS {
         let (status, _, err) = cluster.run_mfsctl(&Vec::from_iter(line.split(' ')));
-        assert!(status == 1 && err.contains("`mfsctl provision` adds it"), "{line}: {err}");
+        assert!(status == 3 && err.contains("`mfsctl provision` adds it"), "{line}: {err}");
     }
 }
 
