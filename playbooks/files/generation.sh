@@ -1,1 +1,1 @@
-# Generation of these scripts: 99
+# Generation of these scripts: 100

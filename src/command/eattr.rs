@@ -31,7 +31,7 @@ enum EattrCommand {
     /// Changes nothing.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl eattr get /business1 --recursive

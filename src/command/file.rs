@@ -49,7 +49,7 @@ enum FileCommand {
     /// Changes nothing.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl file info /business1/db/data.ibd
@@ -82,7 +82,7 @@ enum DirCommand {
     /// Changes nothing. The master maintains these totals, so this is fast at any size.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl dir info /business1 /business2

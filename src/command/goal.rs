@@ -45,7 +45,7 @@ enum GoalCommand {
     /// Changes nothing. New files get the goal of their directory.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl goal get /business1 --recursive
@@ -110,7 +110,7 @@ enum ClassCommand {
     /// Changes nothing. In MooseFS 3 the goals 1 to 9 are listed too.
     ///
     /// Exit status: 0 shown, 1 the master could not be reached, 2 wrong inventory, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl class list

@@ -43,7 +43,7 @@ enum QuotaCommand {
     /// Changes nothing. Without a path it shows all directories with a quota.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl quota get
@@ -75,7 +75,7 @@ enum QuotaCommand {
 /// period. `--grace 0` restores the default: a week in MooseFS 3, and the master's
 /// setting in MooseFS 4. Needs an export with the option admin.
 ///
-/// Exit status: 0 set, 1 failed, 2 wrong path or size, 3 no export with admin.
+/// Exit status: 0 set, 1 failed, 2 wrong path or size, 3 no access to the files.
 ///
 /// Examples:
 ///   mfsctl quota set /business1 --size 500GiB

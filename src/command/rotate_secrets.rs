@@ -39,8 +39,9 @@ const MAX_LISTED_MOUNTS: usize = 8;
 /// keeps the old password, which stays valid, until it can be mounted again. Mounts
 /// that are not in the inventory get input/output errors; they are listed first.
 ///
-/// If the rotation is interrupted, `mfsctl provision` finishes it. The masters record
-/// digests of the old secrets, so that no outdated inventory can bring them back.
+/// If the rotation is interrupted, `mfsctl provision` finishes it. The masters
+/// record digests of the old secrets, so that no outdated inventory can bring them
+/// back.
 ///
 /// Exit status: 0 done, 1 failed, 2 wrong inventory or flags, 3 refused and nothing
 /// changed, 4 some hosts are not done, 5 another operator is at work, 130 interrupted.

@@ -73,7 +73,7 @@ enum SnapshotCommand {
     /// control node that created the snapshot.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl snapshot list
@@ -92,7 +92,7 @@ enum SnapshotCommand {
     /// changed.
     ///
     /// Examples:
-    ///   mfsctl snapshot rename /.snapshots/db-auto-2026-11-24-192000Z db-before-the-attack
+    ///   mfsctl snapshot rename /.snapshots/db-auto-2026-11-24-192000Z db-last-good
     #[command(verbatim_doc_comment)]
     Rename {
         /// Snapshot

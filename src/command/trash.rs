@@ -70,7 +70,7 @@ enum SustainedCommand {
     /// Changes nothing. A file is deleted permanently when the last client closes it.
     ///
     /// Exit status: 0 shown, 1 the master could not be reached, 2 wrong inventory, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl sustained list

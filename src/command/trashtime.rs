@@ -30,7 +30,7 @@ enum TrashtimeCommand {
     /// Changes nothing. New files get the trash time of their directory.
     ///
     /// Exit status: 0 shown, 1 not found, or the master not reached, 2 wrong path, 3 no
-    /// export allows it.
+    /// access to the files.
     ///
     /// Examples:
     ///   mfsctl trashtime get /business1 --recursive

@@ -186,7 +186,7 @@ fn open_session<'a>(
 }
 
 fn missing_own_export_error() -> Error {
-    Error::failed("the master lacks mfsctl's own export for this inventory")
+    Error::refused("the master lacks mfsctl's own export for this inventory")
         .hint("after an update of mfsctl or a change of secrets, `mfsctl provision` adds it")
 }
 

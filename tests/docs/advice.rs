@@ -43,6 +43,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("mount-no-session", "needs a mount that the master forgot"),
     ("root-export-open", "the inventory needs a network or a password first"),
     ("meta-export-open", "the inventory needs a network and a password first"),
+    ("export-open", "the inventory needs a network first; group upgrade-from-b4481836 runs it"),
     ("daemon-outside-unit", "group cluster-removal runs it"),
     ("auth-code-off", "the inventory must be edited first; group adopt-variations runs it"),
     ("auth-code-not-asked", "group secret-rotation runs it"),

@@ -7,6 +7,7 @@ pub mod corruption;
 pub mod drbd_verify;
 pub mod memory_commit;
 pub mod metadata;
+pub mod own_access;
 pub mod preload;
 pub mod rewind;
 pub mod space;

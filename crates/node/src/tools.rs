@@ -4,7 +4,6 @@ pub mod alerts;
 pub mod arp_probe;
 pub mod chunks;
 pub mod maintenance;
-pub mod own_access;
 pub mod protect;
 pub mod restore;
 pub mod scheduler;

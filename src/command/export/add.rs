@@ -29,8 +29,9 @@ use crate::workflow::{change, outcome};
 /// Admit a machine or a network, and print how to mount there
 ///
 /// The export is appended to the inventory's exports. mfsctl creates a password and
-/// stores it beside the inventory in secrets/ (mode 0600); it is never printed. Then
-/// it writes the export on both masters, and opens the clients' ports to the network.
+/// stores it beside the inventory in secrets/ (mode 0600); it is never printed.
+/// Then it writes the export on both masters, and opens the clients' ports to the
+/// network.
 ///
 /// If the inventory has that export already, mfsctl applies it and prints the lines
 /// again. This also finishes an interrupted run.
@@ -52,7 +53,7 @@ pub struct ExportAddArgs {
     /// Who may mount: an address, a network, from-to, or *
     network: String,
     /// Directory in the file system, or . for the trash
-    #[arg(long, value_name = "DIR", default_value = "/")]
+    #[arg(long, value_name = "PATH", default_value = "/")]
     path: String,
     /// Options of the export; default rw,alldirs,maproot=0
     #[arg(long, value_name = "OPTIONS")]

@@ -30,9 +30,9 @@ use crate::workflow::{change, outcome};
 /// programs hang. The removal of a network is refused while a machine in it is
 /// connected, unless --disconnect names that machine.
 ///
-/// Exit status: 0 done, 1 failed, 2 wrong inventory or no such export, 3 refused and
-/// nothing changed, 4 not finished (run it again), 5 another operator is at work,
-/// 130 interrupted.
+/// Exit status: 0 done, 1 failed, 2 wrong inventory or no such export, 3 refused
+/// and nothing changed, 4 not finished (run it again), 5 another operator is at
+/// work, 130 interrupted.
 ///
 /// Examples:
 ///   mfsctl export remove 10.0.0.77
@@ -43,7 +43,7 @@ pub struct ExportRemoveArgs {
     /// The network, as `mfsctl export list` shows it
     network: String,
     /// Only the export of this directory
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "PATH")]
     path: Option<String>,
     /// Cut this machine off, although it is connected (may be repeated)
     #[arg(long, value_name = "ADDRESS")]

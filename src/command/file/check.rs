@@ -29,7 +29,7 @@ use crate::workflow::operation::Operation;
 /// time. Without a path, it checks the whole file system.
 ///
 /// Exit status: 0 all can be read, 1 some cannot, replicas differ, or the master
-/// could not be reached, 2 wrong path, 3 no export allows it, 4 not all replicas
+/// could not be reached, 2 wrong path, 3 no access to the files, 4 not all replicas
 /// were compared, 130 interrupted.
 ///
 /// Examples:

@@ -35,7 +35,7 @@ use crate::workflow::operation::Operation;
 ///
 /// Exit status: 0 created, 1 failed, 2 wrong labels, or not possible in this
 /// version, 3 the name exists already, chunkservers with its labels are missing, or
-/// no export has the option admin.
+/// mfsctl has no access to the files.
 ///
 /// Examples:
 ///   mfsctl class create two-rooms A,B

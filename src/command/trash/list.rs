@@ -28,8 +28,7 @@ use crate::workflow::operation::Operation;
 /// other special bytes are printed as $'…', which a shell can read.
 ///
 /// Exit status: 0 shown (also when nothing matches), 1 the master could not be
-/// reached, 2 wrong inventory or pattern, 3 no export allows a node to open the
-/// trash.
+/// reached, 2 wrong inventory or pattern, 3 no access to the files.
 ///
 /// Examples:
 ///   mfsctl trash list

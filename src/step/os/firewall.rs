@@ -465,12 +465,18 @@ mod tests {
     }
 
     #[test]
-    fn mfsctls_narrow_rules_do_not_keep_an_export_from_everybody() {
+    fn an_export_to_everybody_replaces_mfsctls_narrow_rules() {
         let mut world = chunkserver_with(ufw_status(&["9422/tcp ALLOW 172.16.0.0/24"]));
         world.load_port_filters();
 
         set_exports(&mut world, &["*"]);
-        assert_eq!(commands(&world.plan("node3", plan_exact)), ["ufw allow 9422/tcp"]);
+        assert_eq!(
+            commands(&world.plan("node3", plan_exact)),
+            [
+                "ufw allow 9422/tcp",
+                "ufw delete allow proto tcp from 172.16.0.0/24 to any port 9422"
+            ]
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use moosefs::protocol::files::{FileSystemSession, FilesError, InodeAttributes};
 use node_files::ha;
 
-use super::own_access::open_session;
+use crate::data::own_access::open_session;
 use crate::host::files;
 use crate::settings::HaSettings;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use moosefs::protocol::files::{DirectorySettings, FileSystemSession};
 
-use super::own_access::open_session;
+use crate::data::own_access::open_session;
 use crate::settings::HaSettings;
 
 const USAGE: &str = "usage: mfs-ha tenants show PATH... | apply SETTINGS... | delete PATH...";

@@ -61,7 +61,8 @@ impl AllowRule {
 pub(super) struct RuleChanges {
     /// The openings that no rule allows, once the outdated ones are gone.
     pub missing: Vec<FirewallOpening>,
-    /// mfsctl's rules that admit a source which does not need the port.
+    /// mfsctl's rules that admit a source which does not need the port, or that a rule for everybody
+    /// replaces.
     pub outdated: Vec<FirewallOpening>,
 }
 
@@ -79,10 +80,18 @@ impl RuleChanges {
         let (outdated, kept): (Vec<&AllowRule>, Vec<&AllowRule>) =
             rules.iter().partition(|rule| rule.opening.as_ref().is_some_and(is_outdated));
 
-        Self {
-            missing: openings.iter().filter(|o| !is_allowed(needs, &kept, o)).copied().collect(),
-            outdated: outdated.iter().filter_map(|rule| rule.opening).collect(),
-        }
+        let missing: Vec<FirewallOpening> =
+            openings.iter().filter(|opening| !is_allowed(needs, &kept, opening)).copied().collect();
+
+        // Once a port is open to everybody, nothing records its narrower rules any more.
+        let is_superseded = |opening: &FirewallOpening| {
+            let for_everybody = FirewallOpening { source: None, ..*opening };
+            withdraws && missing.contains(&for_everybody)
+        };
+        let superseded = kept.iter().filter_map(|rule| rule.opening).filter(is_superseded);
+
+        let outdated = outdated.iter().filter_map(|rule| rule.opening).chain(superseded).collect();
+        Self { missing, outdated }
     }
 }
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::context::StepContext;
 use crate::data::metadata::locks::list_chunks_locked_at;
+use crate::data::own_access::open_session;
 use crate::host::machine::unix_time;
-use crate::tools::own_access::open_session;
 
 /// How long mfsmaster may take to answer. Locks that expire sooner are left alone, because their
 /// chunks could be deleted meanwhile.
