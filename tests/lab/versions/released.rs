@@ -77,6 +77,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "mkdir /mnt/mfs/saved && echo kept >/mnt/mfs/saved/file");
         w.mfsctl(&["snapshot", "create", "/saved"], 120).assert_exit(0);
         lift_snapshot_protection(w);
+        remove_port_filter(w);
         let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
         assert_provision_without_outage(
@@ -177,6 +178,13 @@ fn keep_mount_options(w: &LabWorld) {
         "options: [mfsioretries=1000000000, mfserroronnospace, mfserroronlostchunk, nosuid, nodev]";
     assert!(include_str!("../../../docs/install.md").contains(options));
     w.edit_inventory("mounts: [/mnt/mfs]", &format!("mounts: [{{path: /mnt/mfs, {options}}}]"));
+}
+
+/// Removes the port filter, as the manual says for a downgrade.
+fn remove_port_filter(w: &LabWorld) {
+    let provision = ["provision", "--yes", "--only", "firewall"];
+    w.mfsctl_with_inventory_edit("name: small", "name: small\nfirewall: no", &provision, 120)
+        .assert_exit(0);
 }
 
 /// Makes the snapshots writable, as the manual says for a downgrade.
