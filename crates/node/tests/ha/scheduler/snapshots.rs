@@ -102,7 +102,8 @@ fn the_snapshots_of_a_released_version_expire() {
 
 #[test]
 fn existing_snapshots_are_protected_and_the_root_becomes_sticky_once() {
-    for (mfsmaster, flag) in RealMfsmaster::find_all().iter().zip(["", "--keep-root-mode"]) {
+    let versions = RealMfsmaster::find_all();
+    for (flag, mfsmaster) in ["", "--keep-root-mode"].into_iter().zip(versions.iter().cycle()) {
         let pair = WarmPair::new(mfsmaster);
         pair.sh(
             "mkdir -p data/.mfs-ha && cd mnt && mkdir -p data own/.snapshots/daily .snapshots && \
