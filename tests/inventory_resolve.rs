@@ -152,12 +152,12 @@ fn tenants_become_exports_and_mounts() {
     assert_eq!(
         lines,
         [
-            "172.16.0.11 / rw,alldirs,maproot=0 false",
-            "172.16.0.41-172.16.0.45 / rw,alldirs,maproot=0 false",
-            "172.16.0.47 / rw,alldirs,maproot=0 false",
+            "172.16.0.11 / rw,alldirs,maproot=0,disable=seteattr false",
+            "172.16.0.41-172.16.0.45 / rw,alldirs,maproot=0,disable=seteattr false",
+            "172.16.0.47 / rw,alldirs,maproot=0,disable=seteattr false",
             "172.16.0.41-172.16.0.45 . rw false",
             "172.16.0.47 . rw false",
-            "172.16.0.11 /t1 rw,alldirs,maproot=0 true",
+            "172.16.0.11 /t1 rw,alldirs,maproot=0,disable=seteattr true",
             "172.16.0.11-172.16.0.12 /x/t2 ro false"
         ]
     );

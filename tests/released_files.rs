@@ -75,6 +75,13 @@ fn inventories_resolve_to_the_same_values() {
             assert_eq!(expected["ha"]["fence_wait"], "10s");
             expected["ha"]["fence_wait"] = "unlimited".into();
 
+            // A tenant's default options keep its users from unprotecting snapshots.
+            for export in expected["exports"].as_array_mut().unwrap() {
+                if export["path"] == "/business1" {
+                    export["options"].as_array_mut().unwrap().push("disable=seteattr".into());
+                }
+            }
+
             assert_preserved(
                 stored.to_str().unwrap(),
                 &expected,

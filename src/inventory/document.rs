@@ -117,8 +117,8 @@ impl InventoryDocument {
         let exports = f
             .key(
                 "exports",
-                "who may mount what; default: `/` with rw,alldirs,maproot=0 and `.` with rw, for \
-                 the machines of the inventory",
+                "who may mount what; default: `/` with rw,alldirs,maproot=0,disable=seteattr and \
+                 `.` with rw, for the machines of the inventory",
             )
             .warn_if_empty("the machines of the inventory may mount everything")
             .list(("export", None), "an export", ExportRule::read);

@@ -46,7 +46,7 @@ pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
 pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
 pub use schedules::{BackupSchedule, JobSchedules, SnapshotSchedule};
 use serde::Serialize;
-pub use share::{ExportRule, Rack, TopologyEntry, default_export_options};
+pub use share::{ExportRule, KEEP_ATTRIBUTES_OPTION, Rack, TopologyEntry, default_export_options};
 pub use ssh::NodeSshConfig;
 pub use storage::{ChunkDisk, DiskLayout, MIN_VOLUME_BYTES, MasterStorage, RawMasterStorage};
 pub use tenant::{RawTenant, Tenant};

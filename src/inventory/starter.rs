@@ -5,7 +5,10 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use super::model::{MAX_WITNESSES, MooseFsSource, NodeRole, SUGGESTED_WITNESSES, VersionLine};
+use super::model::{
+    KEEP_ATTRIBUTES_OPTION, MAX_WITNESSES, MooseFsSource, NodeRole, SUGGESTED_WITNESSES,
+    VersionLine, default_export_options,
+};
 use super::rule;
 
 /// The host name of the virtual IP, unless the inventory gives another.
@@ -192,6 +195,9 @@ impl StarterInventory {
             Some(disk) => format!("masters:\n  disk: {disk}\n"),
             None => "# The disk is set for each master under `nodes`.\n".to_owned(),
         };
+        let mut options = default_export_options("/");
+        options.retain(|o| o != KEEP_ATTRIBUTES_OPTION || self.packages.line != VersionLine::V2);
+        let options = options.join(", ");
         let version = self.packages.line.as_str();
         let source = match self.packages.source {
             MooseFsSource::Distribution => "distribution   # or official",
@@ -222,7 +228,7 @@ impl StarterInventory {
              # Who may mount what; `.` is the trash. Without `network`, an export admits only the \
              nodes below.\n\
              # `mfsctl export add ADDRESS` admits another machine.\n\
-             exports:\n  - {{path: /, options: [rw, alldirs, maproot=0], password: {root}}}\n  - \
+             exports:\n  - {{path: /, options: [{options}], password: {root}}}\n  - \
              {{path: ., options: [rw], password: {trash}}}\n"
         );
 

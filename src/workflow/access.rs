@@ -280,7 +280,8 @@ mod tests {
             ClientSession { directory: "/".into(), ..client_session([10, 9, 0, 1].into(), 1) };
         let hint = |exports| admission_hint(&parse_exports_config(exports).0, &session);
 
-        assert!(hint("* / rw,alldirs,maproot=0").ends_with("add 10.9.0.1 --path / --no-password`"));
+        let usual = hint("* / rw,alldirs,maproot=0,disable=seteattr");
+        assert!(usual.ends_with("add 10.9.0.1 --path / --no-password`"));
         assert!(hint("* / rw,mapall=1500:1500").ends_with("--options rw,mapall=1500:1500`"));
         assert!(!hint("* / rw,password=secret").contains("--no-password"));
     }

@@ -1,5 +1,7 @@
 //! Tests that snapshots in `.snapshots` are read-only, and that mfsctl's commands still work on them.
 
+use mfsctl::inventory::model::default_export_options;
+
 use super::harness::{MooseFsSandbox, holds_eventually};
 
 const SNAPSHOT: &str = "/home/.snapshots/first";
@@ -189,4 +191,19 @@ fn a_tree_that_needs_several_requests_is_protected_and_removed() {
 
     run(&cluster, "snapshot remove /home/.snapshots/large --yes");
     assert_protected(&cluster, "first");
+}
+
+#[test]
+fn the_default_options_keep_an_owner_from_clearing_the_attribute() {
+    let can_unprotect = |options: &str| {
+        let cluster = MooseFsSandbox::with_exports(&format!("* / {options}\n"));
+        cluster.run_shell("mkdir -p home/data; echo old >home/data/file; chown -R 1000 home");
+        run(&cluster, &format!("snapshot create /home/data --to {SNAPSHOT}"));
+
+        let script = "mfscopyeattr ../data/file first/file || :; sleep 1.1; echo new >first/file";
+        succeeds_as_owner(&cluster, "home/.snapshots", script)
+    };
+
+    assert!(can_unprotect("rw,alldirs,maproot=0"));
+    assert!(!can_unprotect(&default_export_options("/").join(",")));
 }

@@ -55,7 +55,7 @@ pub struct ExportAddArgs {
     /// Directory in the file system, or . for the trash
     #[arg(long, value_name = "PATH", default_value = "/")]
     path: String,
-    /// Options of the export; default rw,alldirs,maproot=0
+    /// Options of the export; default rw,alldirs,maproot=0,disable=seteattr
     #[arg(long, value_name = "OPTIONS")]
     options: Option<String>,
     /// Mount point in the printed lines

@@ -89,7 +89,7 @@ pub struct TenantAddArgs {
     /// Hard limit of its size: 500GiB
     #[arg(long, value_name = "SIZE")]
     pub quota: Option<String>,
-    /// Options of its export; default rw,alldirs,maproot=0
+    /// Options of its export; default rw,alldirs,maproot=0,disable=seteattr
     #[arg(long, value_name = "OPTIONS")]
     pub options: Option<String>,
     /// No password: everybody in its network may mount it

@@ -6,6 +6,10 @@ use super::*;
 use crate::inventory::export_option::KNOWN_EXPORT_OPTIONS;
 use crate::inventory::stored_secret::SecretKind;
 
+/// The option that keeps snapshots read-only. MooseFS demands `admin` only to set `immutable` or to
+/// clear it by name, so an owner could otherwise replace all attributes with `mfscopyeattr`.
+pub const KEEP_ATTRIBUTES_OPTION: &str = "disable=seteattr";
+
 /// One line of mfsexports.cfg.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ExportRule {
@@ -106,8 +110,11 @@ impl ExportRule {
 
 /// Returns the options of a default export, a tenant's, or one that `export add` writes.
 pub fn default_export_options(path: &str) -> Vec<String> {
-    let options: &[&str] =
-        if path == META_PATH { &["rw"] } else { &["rw", "alldirs", "maproot=0"] };
+    let options: &[&str] = if path == META_PATH {
+        &["rw"]
+    } else {
+        &["rw", "alldirs", "maproot=0", KEEP_ATTRIBUTES_OPTION]
+    };
     options.iter().map(|option| (*option).to_owned()).collect()
 }
 

@@ -73,7 +73,10 @@ impl RawTenant {
             .warn_if_empty("clients need no password")
             .cluster_secret(SecretKind::TenantPassword, rule::validate_export_password);
         let options = f
-            .key("options", "options of the tenant's export; default rw,alldirs,maproot=0")
+            .key(
+                "options",
+                "options of the tenant's export; default rw,alldirs,maproot=0,disable=seteattr",
+            )
             .read_with(ValueShape::text_or_list(), share::read_export_options);
         let goal = f
             .key(

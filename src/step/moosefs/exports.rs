@@ -8,17 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use crate::fact::capability::ExternalProgram;
 use crate::fact::unmanaged::config::parse_exports_config;
 use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::high_availability::{MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER};
 use crate::inventory::layout::moosefs::{
     self as moosefs_layout, OWN_EXPORTS_HEADING, split_exports,
 };
-use crate::inventory::model::{ClientMount, Cluster, ExportRule, Node, NodeRole};
+use crate::inventory::model::{
+    ClientMount, Cluster, ExportRule, KEEP_ATTRIBUTES_OPTION, Node, NodeRole,
+};
 use crate::inventory::password::{format_export_option, is_same_password, password_digest};
 use crate::inventory::secret::Secret;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
+use crate::step::moosefs::version_limits::supports_export_disable;
 use crate::step::moosefs::{client, daemon};
 use crate::step::{
     ClusterState, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, active_master,
@@ -69,7 +73,14 @@ fn render_exports_cfg(
     transitional: &[ExportRule],
 ) -> Result<ManagedFile, StepRefusal> {
     let own = view.cluster.own_exports();
-    let users: Vec<&ExportRule> = view.cluster.exports.iter().chain(transitional).collect();
+    let mut users = [&view.cluster.exports, transitional].concat();
+
+    // Such a master would complain about the default option, and has no attribute to protect.
+    if view.facts.version_of(ExternalProgram::Master).is_some_and(|v| !supports_export_disable(v)) {
+        for export in &mut users {
+            export.options.retain(|option| option != KEEP_ATTRIBUTES_OPTION);
+        }
+    }
 
     let user_lines = users.iter().map(|export| {
         export_template_value(export, if export.is_implicit { IMPLICIT_COMMENT } else { "" })
@@ -89,7 +100,7 @@ fn render_exports_cfg(
         .with_owner("root", "mfs")
         .with_marker(MASTER_RELOAD_MARKER);
     let mut passwords: Vec<&Secret> =
-        users.into_iter().chain(&own).filter_map(|export| export.password.as_ref()).collect();
+        users.iter().chain(&own).filter_map(|export| export.password.as_ref()).collect();
     passwords.dedup();
     Ok(passwords.into_iter().fold(file, ManagedFile::with_secret))
 }

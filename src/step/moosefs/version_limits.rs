@@ -8,7 +8,7 @@ use moosefs::protocol::ReleaseVersion;
 use crate::fact::HostFacts;
 use crate::fact::capability::{self, Capability, ExternalProgram};
 use crate::inventory::daemon::MooseFsDaemon;
-use crate::inventory::model::{Cluster, DaemonSettings, Node, NodeRole};
+use crate::inventory::model::{Cluster, DaemonSettings, KEEP_ATTRIBUTES_OPTION, Node, NodeRole};
 use crate::step::{ClusterState, facts_of};
 
 /// The settings that were added after 3.0.97, each with the first version that reads it.
@@ -61,7 +61,7 @@ fn describe_ignored_settings(version: ReleaseVersion, settings: &DaemonSettings)
 }
 
 /// Returns whether this version of mfsmaster obeys the export option `disable=`.
-fn supports_export_disable(version: ReleaseVersion) -> bool {
+pub(super) fn supports_export_disable(version: ReleaseVersion) -> bool {
     version >= ReleaseVersion::new(4, 21, 0)
         || (version.major < 4 && version >= ReleaseVersion::new(3, 0, 112))
 }
@@ -176,8 +176,8 @@ fn setting_notes(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<Strin
         daemons.into_iter().chain(chunkservers).filter(|(role, ..)| node.has_role(*role))
     {
         let Some(version) = facts.version_of(program) else { continue };
-        let disables =
-            cluster.exports.iter().any(|e| e.options.iter().any(|o| o.starts_with("disable=")));
+        let mut options = cluster.exports.iter().flat_map(|export| &export.options);
+        let disables = options.any(|o| o.starts_with("disable=") && o != KEEP_ATTRIBUTES_OPTION);
         if program == ExternalProgram::Master && disables && !supports_export_disable(version) {
             notes.push(format!(
                 "mfsmaster {version} ignores disable= in exports: clients may do what it forbids"

@@ -78,6 +78,7 @@ fn assert_read_only(w: &LabWorld, name: &str) {
 
     for change in [
         format!("echo new >{snapshot}/sub/file"),
+        format!("mfscopyeattr own/sub/file {snapshot}/sub/file; echo new >{snapshot}/sub/file"),
         format!("rm {snapshot}/sub/file"),
         format!("touch {snapshot}/added"),
         format!("mv {snapshot} .snapshots/renamed"),

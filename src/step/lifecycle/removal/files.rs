@@ -23,7 +23,8 @@ use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepView};
 
 /// What mfsctl stores on nodes in addition to the managed files that steps write.
-const STATE_PATHS: [&str; 15] = [
+const STATE_PATHS: [&str; 16] = [
+    moosefs_layout::TENANTS_STAMP,
     moosefs_layout::ADMIN_DIR,
     INVENTORY_COPY,
     storage::FORMATTING_DIR,
