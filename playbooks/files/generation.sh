@@ -1,1 +1,1 @@
-# Generation of these scripts: 100
+# Generation of these scripts: 101

@@ -58,11 +58,6 @@ const ACCEPTED_FINDINGS: &[(u32, Extent, &str)] = &[
     (2086, Line("exec mkfs.xfs $without"), "a list of options"),
     (2086, Line("set -- $space"), "splits two numbers"),
     (2094, Line("bounded() {"), "reads the file after the command that writes it has ended"),
-    (
-        2140,
-        Line(r#"case $seen in *" ""#),
-        "the mount point is quoted by itself, between two quoted texts",
-    ),
     (2163, Line(r#"do export "$1""#), "the arguments are assignments, `NAME=VALUE`"),
     (
         2317,

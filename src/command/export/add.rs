@@ -1,7 +1,7 @@
 //! `mfsctl export add`: adds an export to the inventory, applies it, and prints how to mount it. The
 //! entry point is [`run_export_add`].
 
-use remote::shell::{shell_join, shell_quote};
+use remote::shell::shell_quote;
 
 use super::{is_for_network, password_file_name, plan_access};
 use crate::cli::ChangeOptions;
@@ -247,11 +247,13 @@ fn mount_script(cluster: &Cluster, export: &ExportRule, mount_point: &str) -> St
     if let Some(password) = &export.password {
         let file = mount_options_path(&ClientMount::with_defaults(mount_point.to_owned()));
         let key = if digest_digits(password).is_some() { "mfsmd5pass" } else { "mfspassword" };
-        lines.extend([
-            "printf 'password: '; read -rs password; echo".to_owned(),
-            shell_join(&["install", "-D", "-m", "600", "/dev/null", &file]),
-            format!("echo \"{key}=${{password#md5 }}\" >{}", shell_quote(&file)),
-        ]);
+        lines.push(format!(
+            "printf 'password: '; stty -echo 2>/dev/null || :\n  \
+             read -r password; stty echo 2>/dev/null || :; echo\n  \
+             file={}; install -D -m 600 /dev/null \"$file\"\n  \
+             echo \"{key}=${{password#md5 }}\" >\"$file\"",
+            shell_quote(&file)
+        ));
         options.push(format!("mfscfgfile={file}"));
     }
 
@@ -264,11 +266,13 @@ fn mount_script(cluster: &Cluster, export: &ExportRule, mount_point: &str) -> St
         fs: "fuse".to_owned(),
         options: options.join(","),
     };
-    lines.extend([
-        format!("line={}", shell_quote(&entry.to_line())),
-        r#"grep -qxF "$line" /etc/fstab || printf '%s\n' "$line" >>/etc/fstab"#.to_owned(),
-        format!("mount {}", shell_quote(mount_point)),
-    ]);
+    lines.push(format!(
+        "line={}\n  \
+         grep -qxF \"$line\" /etc/fstab || printf '%s\\n' \"$line\" >>/etc/fstab\n  \
+         mount {}",
+        shell_quote(&entry.to_line()),
+        shell_quote(mount_point)
+    ));
     format!("(\n  {}\n)\n", lines.join("\n  "))
 }
 

@@ -157,8 +157,8 @@ fn protected_directories_script(cluster: &Cluster) -> String {
         node_files::ha::PROTECTED.name
     ));
     format!(
-        "section protected; [ -n \"${{FROZEN_VOLUME-}}\" ] || [ ! -f {record} ] || while IFS= read \
-         -r line; do printf '%s\\n' \"$line\"; done <{record}\n"
+        "section protected; f={record}; [ -n \"${{FROZEN_VOLUME-}}\" ] || [ ! -f \"$f\" ] || while \
+         IFS= read -r line; do printf '%s\\n' \"$line\"; done <\"$f\"\n"
     )
 }
 
@@ -214,7 +214,7 @@ fn client_mounts_script(node: &Node) -> String {
     let paths: Vec<&str> = node.mounts.iter().map(|m| m.path.as_str()).collect();
     let list = shell::shell_join(&paths);
     format!(
-        "{BOUNDED_FUNCTION}section answers; seen=$(sed -nE -e 's/\\\\040/ /g' -e \
+        "\n{BOUNDED_FUNCTION}section answers; seen=$(sed -nE -e 's/\\\\040/ /g' -e \
          '/^mfs(meta)?(#|\\\\043).* fuse | fuse\\.mfs(meta)? /p' /proc/mounts)\n\
          set --; for m in {list}; do case $seen in *\" $m fuse\"*) set -- \"$@\" \"$m\" ;; esac; \
          done\n\
