@@ -10,7 +10,8 @@ use std::time::Duration;
 use super::observe::take_snapshot;
 use super::operation::Operation;
 use super::rolling_restart::{
-    REPLICATION_STALL_TIMEOUT, assess_service_stop, may_clear_by_waiting, wait_until_stoppable,
+    REPLICATION_STALL_TIMEOUT, assess_service_stop, may_clear_by_waiting,
+    wait_until_replicas_replaced, wait_until_stoppable,
 };
 use super::single_action::capture_output;
 use crate::engine::converge::PlaybookJob;
@@ -122,6 +123,7 @@ impl ChunkserverRestarts {
         }
 
         let mut restarted = BTreeSet::new();
+        let mut last_restart = None;
         let mut stall_timeout = SETTLE_TIMEOUT;
         for node in due {
             if !may_continue(operation, results) {
@@ -134,6 +136,7 @@ impl ChunkserverRestarts {
                 Ok(snapshot) => {
                     restart_node(operation, node, snapshot.state, results)?;
                     restarted.insert(node.name.clone());
+                    last_restart = Some((node, snapshot.report));
                     stall_timeout = REPLICATION_STALL_TIMEOUT;
                 }
                 Err(failed_checks) => {
@@ -142,6 +145,14 @@ impl ChunkserverRestarts {
                     stall_timeout = Duration::ZERO;
                 }
             }
+        }
+
+        // No further restart waits for the chunks that were written during the last one.
+        if let Some((node, before)) = last_restart
+            && may_continue(operation, results)
+            && let Err(reason) = wait_until_replicas_replaced(operation, &before)
+        {
+            record_failure(results, node, reason);
         }
 
         // The cleanup can take hours, so no restart waits for it.
