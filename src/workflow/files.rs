@@ -188,6 +188,7 @@ fn open_session<'a>(
 fn missing_own_export_error() -> Error {
     Error::refused("the master lacks mfsctl's own export for this inventory")
         .hint("after an update of mfsctl or a change of secrets, `mfsctl provision` adds it")
+        .hint("a master that has another address in the virtual IP's network needs it as `storage_address`")
 }
 
 /// Returns the current time by the master's clock, which is the clock of deletion times in the

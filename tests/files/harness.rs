@@ -246,12 +246,13 @@ fn inventory_text(dir: &Path, pid: u32) -> String {
     )
 }
 
-/// Returns the lines that `provision` writes for mfsctl's own access.
+/// Returns the lines that `provision` writes for mfsctl's own access, but for all nodes, because they
+/// share one source address here.
 fn render_own_exports(inventory: &str) -> String {
     let cluster = parse_inventory_text("inventory.yaml", inventory).unwrap().cluster;
     let lines = cluster.own_exports().into_iter().map(|export| {
         let password = format_export_option(&export.password.unwrap());
-        format!("{}\t{}\t{},{password}\n", export.network, export.path, export.options.join(","))
+        format!("172.31.0.0/24\t{}\t{},{password}\n", export.path, export.options.join(","))
     });
     OWN_EXPORTS_HEADING.to_owned() + &String::from_iter(lines)
 }

@@ -251,7 +251,7 @@ fn mount_script(cluster: &Cluster, export: &ExportRule, mount_point: &str) -> St
             "printf 'password: '; stty -echo 2>/dev/null || :\n  \
              read -r password; stty echo 2>/dev/null || :; echo\n  \
              file={}; install -D -m 600 /dev/null \"$file\"\n  \
-             echo \"{key}=${{password#md5 }}\" >\"$file\"",
+             echo \"{key}=${{password#md5 }}\" >\"$file\";",
             shell_quote(&file)
         ));
         options.push(format!("mfscfgfile={file}"));

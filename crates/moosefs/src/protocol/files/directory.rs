@@ -160,7 +160,8 @@ impl FileSystemSession<'_> {
     fn assign_class(&mut self, directory: Inode, name: &str) -> Result<(), FilesError> {
         let policy = StoragePolicy::Class(name.to_owned());
         match self.set_policy(directory, &policy, false) {
-            Err(FilesError::Status(MasterStatus::NOSUCHCLASS)) => {}
+            // MooseFS 3 calls an unknown class an invalid argument.
+            Err(FilesError::Status(MasterStatus::NOSUCHCLASS | MasterStatus::EINVAL)) => {}
             result => return result.map(drop),
         }
 
