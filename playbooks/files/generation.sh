@@ -1,1 +1,1 @@
-# Generation of these scripts: 101
+# Generation of these scripts: 102
