@@ -140,6 +140,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("the_metadata_are_restored_from_the_copy_of_rclone", |w| {
         w.edit_inventory("\njobs:\n", &format!("\n{}", printed_jobs("after: rclone copy")));
         w.mfsctl(PROVISION, 600).assert_exit(0);
+        w.mfsctl(&["jobs", "run", "backup"], 600).assert_exit(0);
         wait_for_backups(w);
 
         for node in BACKUP_NODES {
