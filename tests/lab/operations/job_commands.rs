@@ -27,6 +27,8 @@ pub const SETUP: &[LabScenario] = &[("jobs_are_listed_and_run", |w| {
             "ls -d /var/backups/mfs/small-* && ! systemctl is-active mfs-job@backup",
             120,
         );
+        // A master would keep a backup that the default schedule has already tested.
+        w.sh(node, "rm -f /var/backups/mfs/*/restored.json");
     }
     w.wait_until("cl", "ls -d /mnt/mfs/.snapshots/data-auto-*Z", 120);
 
