@@ -209,6 +209,12 @@ pub fn describe_adoption_cost(cluster: &Cluster) -> Option<String> {
     cluster.sync_writes.then(|| note.to_owned())
 }
 
+/// Returns whether `ok-to-stop` allows a restart of the chunkservers of `node` at this moment.
+pub fn may_restart_now(operation: &mut Operation, node: &Node) -> bool {
+    let mut report = take_snapshot(operation).report;
+    is_safe(&assess_service_stop(operation, &mut report, &node.name, NodeRole::Chunkserver))
+}
+
 fn is_safe(assessment: &StopAssessment) -> bool {
     assessment.safety == StopSafety::Safe
 }

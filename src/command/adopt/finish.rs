@@ -12,7 +12,7 @@ use crate::health::preflight::PostChangeCheck;
 use crate::inventory::model::NodeRole;
 use crate::playbook::plan::PlanScope;
 use crate::step::RunOptions;
-use crate::workflow::chunk_commit::ChunkserverRestarts;
+use crate::workflow::chunk_commit::{ChunkserverRestarts, may_restart_now};
 use crate::workflow::observe::{ClusterSnapshot, observe_until, take_snapshot};
 use crate::workflow::operation::Operation;
 use crate::workflow::rolling_restart::wait_until_replicas_replaced;
@@ -43,7 +43,10 @@ pub fn finish_adoption(
         failures = restart_with_durable_writes(operation, results)?;
     }
     if failures.is_empty() && !operation.interrupt.is_requested() {
-        failures.extend(wait_for_chunkservers(operation, &before));
+        let failure = wait_for_chunkservers(operation, &before);
+        failures.extend(
+            failure.or_else(|| wait_until_replicas_replaced(operation, &before.report).err()),
+        );
     }
 
     if !operation.interrupt.is_requested() {
@@ -66,8 +69,19 @@ fn adopt_chunkservers(
 ) -> Result<Vec<String>> {
     let cluster = operation.cluster;
     for node in cluster.nodes_with_role(NodeRole::Chunkserver) {
+        if let Err(reason) = wait_until_replicas_replaced(operation, &before.report) {
+            return Ok(vec![format!("{}: {reason}", node.name)]);
+        }
+
+        // Each absence outdates replicas, so the restart for durable writes also does the
+        // reconnection.
+        let mut options = adoption_run_options();
+        if cluster.sync_writes && may_restart_now(operation, node) {
+            options.restarting_nodes.insert(node.name.clone());
+        }
+
         let scope = PlanScope::for_hosts([node.name.clone()], &["names", "chunkservers"]);
-        let mut failures = apply_stages(operation, "provision", scope, results)?;
+        let mut failures = apply_stages_with(operation, "provision", scope, options, results)?;
         if failures.is_empty() && !operation.interrupt.is_requested() {
             failures.extend(
                 wait_for_chunkservers(operation, before)
@@ -91,7 +105,6 @@ fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) ->
         let first_failed = results.iter().find(|result| !result.passed);
         (first_failed.is_none(), first_failed.map(ToString::to_string))
     })
-    .or_else(|| wait_until_replicas_replaced(operation, &before.report).err())
 }
 
 /// Restarts the chunkservers that still run without durable writes, as `provision` does. Adds that

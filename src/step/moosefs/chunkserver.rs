@@ -146,7 +146,8 @@ fn ensure_running_actions(view: &StepView, server: Chunkserver) -> Vec<HostActio
     pending.extend(reconnects.then(|| reload_marker.clone()));
 
     // A running program that is older than the installed one may delete chunks at a reload.
-    if view.facts.moosefs.chunkserver_binary_replaced && pending.contains(&reload_marker) {
+    let is_replaced = view.facts.moosefs.chunkserver_binary_replaced;
+    if (is_replaced || is_adopted_with_restart(view, server)) && pending.contains(&reload_marker) {
         pending.insert(restart_marker);
     }
 
@@ -189,6 +190,13 @@ fn ensure_running_actions(view: &StepView, server: Chunkserver) -> Vec<HostActio
         actions.push(wait_for_chunks_action(view, server));
     }
     actions
+}
+
+/// Returns whether an adoption restarts `server` for durable writes, in place of a reload.
+fn is_adopted_with_restart(view: &StepView, server: Chunkserver) -> bool {
+    view.options.adopting
+        && view.options.restarting_nodes.contains(&view.node.name)
+        && view.facts.chunk_commit_state(server).activity().is_none()
 }
 
 /// Plans `chunkserver-rejoined`: waits for the chunks of each of the node's chunkservers.
@@ -692,6 +700,24 @@ mod tests {
             action_argv(&action)[8..],
             ["reload", "172.16.0.43", "9422", "", &marks[0], &marks[1]]
         );
+    }
+
+    #[test]
+    fn an_adoption_restarts_for_durable_writes_in_place_of_the_reconnection() {
+        let mut world = cluster_with_running_chunkserver();
+        world.add_process("node1", "mfsmaster");
+        world.set_directory("node3", moosefs_layout::DATA_DIR, 0o755);
+        world.pending_markers.insert(RECONNECT_MARKER.into());
+        world.options.adopting = true;
+        assert_eq!(action_argv(&first_running_action(&world))[8], "reload");
+
+        world.options.restarting_nodes.insert("node3".to_owned());
+        let restart = first_running_action(&world);
+        assert_eq!(action_argv(&restart)[8], "restart");
+        assert!(restart.cleared_markers.iter().any(|marker| marker == RECONNECT_MARKER));
+
+        world.pending_markers.clear();
+        assert_eq!(world.plan("node3", plan_chunkserver_running).actions(), []);
     }
 
     #[test]
