@@ -324,11 +324,11 @@ fn longest_write_seconds(w: &LabWorld) -> f64 {
 }
 
 /// Returns the longest write of an adoption before the chunkservers restart with durable writes, and
-/// the longest stall from then on. The last chunkserver gets its unit shortly before the restarts.
+/// the longest stall from then on. The first chunkserver gets its unit shortly before its restart.
 fn longest_writes_around_the_restarts(w: &LabWorld) -> (f64, f64) {
     let longest = longest_write_seconds(w);
     let restarts_at: u64 =
-        w.sh("node5", &format!("stat -c %Y {CHUNKSERVER_DROP_IN}")).trim().parse().unwrap();
+        w.sh("node3", &format!("stat -c %Y {CHUNKSERVER_DROP_IN}")).trim().parse().unwrap();
 
     // The writer records no write that is faster than this.
     let mut before = longest.min(2.0);
