@@ -6,10 +6,11 @@ use serde::Serialize;
 
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
+use crate::fact::unmanaged::draft::is_loaded_as;
 use crate::health::access::is_connected_mount;
 use crate::inventory::export::allows_mount;
 use crate::inventory::model::{Cluster, ExportRule};
-use crate::inventory::rule::{format_range, parse_network_range};
+use crate::inventory::rule::format_range;
 use crate::report::format::sanitize_line;
 use crate::report::table::{CellTone, TableCell, plain_cell};
 use crate::report::{self, table};
@@ -68,7 +69,7 @@ pub fn run_export_list(context: &CommandContext) -> Result<()> {
 fn list_exports<'a>(cluster: &Cluster, master: Option<&'a MasterReport>) -> Vec<ExportRow<'a>> {
     let loaded = master.and_then(|master| master.exports.as_deref());
     let known = [cluster.exports.clone(), cluster.own_exports()].concat();
-    let is_unknown = |entry: &&ExportEntry| !known.iter().any(|export| is_loaded(export, entry));
+    let is_unknown = |entry: &&ExportEntry| !known.iter().any(|export| is_loaded_as(export, entry));
     let unknown = loaded.into_iter().flatten().filter(is_unknown).map(export_from_entry);
     let lines = Vec::from_iter(cluster.exports.iter().cloned().chain(unknown));
 
@@ -84,7 +85,8 @@ fn list_exports<'a>(cluster: &Cluster, master: Option<&'a MasterReport>) -> Vec<
         password: lines[0].password.is_some(),
         in_inventory: cluster.exports.contains(&lines[0]),
         in_effect: loaded.map(|loaded| {
-            lines.iter().all(|line| loaded.iter().any(|entry| is_loaded(line, entry)))
+            let is_loaded = |line| loaded.iter().any(|entry| is_loaded_as(line, entry));
+            !cluster.exports.contains(&lines[0]) || lines.iter().all(is_loaded)
         }),
         mounts: master.map(|_| Vec::new()),
     }));
@@ -102,13 +104,6 @@ fn list_exports<'a>(cluster: &Cluster, master: Option<&'a MasterReport>) -> Vec<
         }
     }
     rows
-}
-
-fn is_loaded(export: &ExportRule, entry: &ExportEntry) -> bool {
-    parse_network_range(&export.network) == Some((entry.from.into(), entry.to.into()))
-        && export.path == entry.path
-        && export.password.is_some() == entry.password
-        && export.rights().write != entry.options.read_only
 }
 
 /// Converts an export that the master reports, with its main options. The password is not reported,
@@ -166,11 +161,8 @@ mod tests {
     use crate::health::testing::{client_session, healthy_master_report};
     use crate::step::testing::reference_cluster;
 
-    #[test]
-    fn an_export_that_only_the_master_has_is_listed_with_its_mounts() {
-        let mut cluster = reference_cluster();
-        cluster.exports.truncate(1);
-        let open = ExportEntry {
+    fn export_to_everybody() -> ExportEntry {
+        ExportEntry {
             from: Ipv4Addr::UNSPECIFIED,
             to: Ipv4Addr::BROADCAST,
             path: "/".into(),
@@ -178,11 +170,17 @@ mod tests {
             password: false,
             options: Default::default(),
             restrictions: Vec::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn an_export_that_only_the_master_has_is_listed_with_its_mounts() {
+        let mut cluster = reference_cluster();
+        cluster.exports.truncate(1);
         let session =
             ClientSession { directory: "/a".into(), ..client_session([10, 9, 0, 1].into(), 1) };
         let master = MasterReport {
-            exports: Some(vec![open]),
+            exports: Some(vec![export_to_everybody()]),
             sessions: vec![session],
             ..healthy_master_report()
         };
@@ -200,6 +198,21 @@ mod tests {
             Vec::from_iter(summary),
             [("172.16.0.0/24".into(), true, Some(false), 0), ("*".into(), false, Some(true), 1)]
         );
+    }
+
+    #[test]
+    fn an_export_whose_options_differ_on_the_master_is_not_in_effect() {
+        let mut cluster = reference_cluster();
+        let options = ["rw", "alldirs", "maproot=0:0"].map(str::to_owned).into();
+        cluster.exports = vec![ExportRule::new(Some("*".into()), "/".into(), options, None)];
+        let in_effect = |admin: bool| {
+            let mut entry = export_to_everybody();
+            entry.options.admin = admin;
+            let master = MasterReport { exports: Some(vec![entry]), ..healthy_master_report() };
+            list_exports(&cluster, Some(&master))[0].in_effect
+        };
+
+        assert_eq!([false, true].map(in_effect), [Some(true), Some(false)]);
     }
 
     #[test]
