@@ -1,5 +1,5 @@
-//! Opens a session with the active master through mfsctl's own export. The entry point is
-//! [`open_session`].
+//! Opens a session with the active master through mfsctl's own export. Start with
+//! [`with_session`].
 
 use std::error::Error;
 use std::fs;
@@ -10,6 +10,20 @@ use moosefs::protocol::files::{FileSystemSession, SessionKind};
 use node_files::moosefs::{ADMIN_MOUNT, split_exports};
 
 use crate::settings::HaSettings;
+
+/// How long the master may be silent. During a long request it sends a keep-alive every second.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs `work` in a session of the whole file system. Fails only if the session cannot be opened.
+pub fn with_session<T>(
+    settings: &HaSettings,
+    work: impl FnOnce(&mut FileSystemSession) -> T,
+) -> Result<T, Box<dyn Error>> {
+    let mut session = open_session(settings, SILENCE_TIMEOUT)?;
+    let result = work(&mut session);
+    session.close();
+    Ok(result)
+}
 
 /// Opens a session of the whole file system, with the password from this master's exports.
 /// `timeout` limits the connection, and each read.

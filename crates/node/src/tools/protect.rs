@@ -4,17 +4,14 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use moosefs::protocol::files::{FileSystemSession, FilesError, InodeAttributes};
 use node_files::ha;
 
-use crate::data::own_access::open_session;
+use crate::data::own_access::with_session;
 use crate::host::files;
 use crate::settings::HaSettings;
 
-/// How long the master may be silent. During a long request it sends a keep-alive every second.
-const TIMEOUT: Duration = Duration::from_secs(30);
 const STICKY_BIT: u16 = 0o1000;
 
 /// Protects the snapshots in the directories that `args` name, and records that on the volume.
@@ -44,12 +41,10 @@ fn protect(
     let record = files::read_optional(&record_path).map_err(in_record)?;
     let makes_root_sticky = record.is_none() && !keeps_root_mode;
 
-    match open_session(settings, TIMEOUT) {
-        Ok(mut session) => {
-            let result = protect_in_session(&mut session, makes_root_sticky, directories);
-            session.close();
-            result?;
-        }
+    match with_session(settings, |session| {
+        protect_in_session(session, makes_root_sticky, directories)
+    }) {
+        Ok(result) => result?,
         // Such a master has no snapshots of mfsctl either.
         Err(error) if matches!(error.downcast_ref(), Some(FilesError::TooOld(_))) => {
             crate::print_output(&format!("nothing is protected: {error}"));

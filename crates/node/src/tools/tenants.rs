@@ -3,16 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use moosefs::protocol::files::{DirectorySettings, FileSystemSession};
 
-use crate::data::own_access::open_session;
+use crate::data::own_access::with_session;
 use crate::settings::HaSettings;
 
 const USAGE: &str = "usage: mfs-ha tenants show PATH... | apply SETTINGS... | delete PATH...";
-/// How long the master may be silent. During a long request it sends a keep-alive every second.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Subcommand = fn(&mut FileSystemSession, &[String]) -> Result<(), String>;
 
@@ -26,12 +23,8 @@ pub fn run_tenants_command(settings: &HaSettings, args: &[String]) -> ExitCode {
         _ => return crate::log_failure(USAGE, 64),
     };
 
-    let opened = open_session(settings, TIMEOUT).map_err(|error| format!("the master: {error}"));
-    let result = opened.and_then(|mut session| {
-        let result = subcommand(&mut session, &args[1..]);
-        session.close();
-        result
-    });
+    let result = with_session(settings, |session| subcommand(session, &args[1..]))
+        .unwrap_or_else(|error| Err(format!("the master: {error}")));
     crate::exit_code_for(result, "tenants")
 }
 

@@ -5,14 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::protection::SNAPSHOT_DIRECTORY;
 use super::settings::IMMUTABLE_EATTR;
+use super::tree::{encode_rmdir, encode_unlink, ensure_done_or_gone};
 use super::{
     DirectoryEntry, FileSystemSession, FilesError, Inode, InodeAttributes, MasterStatus,
-    NewStorageClass, QuotaLimits, SessionMessage, SetMode, StoragePolicy, append_name,
-    append_root_credentials,
+    NewStorageClass, QuotaLimits, SetMode, StoragePolicy,
 };
-
-const UNLINK: SessionMessage = SessionMessage { name: "FUSE_UNLINK", command: 420 };
-const RMDIR: SessionMessage = SessionMessage { name: "FUSE_RMDIR", command: 422 };
 
 const PARENT_MODE: u16 = 0o755;
 const DEFAULT_MODE: u16 = 0o770;
@@ -130,11 +127,9 @@ impl FileSystemSession<'_> {
         while let Some(name) = names.next() {
             let mode = if names.peek().is_some() { PARENT_MODE } else { mode };
             let template = InodeAttributes { mode, uid: 0, gid: 0, ..current.attr };
-            current = match self.lookup_child(current.inode, name.as_bytes()) {
-                Err(FilesError::Status(MasterStatus::ENOENT)) => {
-                    self.create_directory(current.inode, name.as_bytes(), template)?
-                }
-                found => found?,
+            current = match self.find_child(current.inode, name.as_bytes())? {
+                Some(found) => found,
+                None => self.create_directory(current.inode, name.as_bytes(), template)?,
             };
             if !current.attr.is_directory() {
                 return Err(FilesError::Status(MasterStatus::ENOTDIR));
@@ -206,8 +201,8 @@ impl FileSystemSession<'_> {
             }
         }
 
-        directories.reverse();
-        self.delete_entries(RMDIR, &directories)
+        let removals = directories.iter().rev().map(|(parent, name)| encode_rmdir(*parent, name));
+        ensure_done_or_gone(self.send_batch(removals.collect())?)
     }
 
     fn has_immutable_entries(&mut self, directory: Inode) -> Result<bool, FilesError> {
@@ -221,39 +216,20 @@ impl FileSystemSession<'_> {
         &mut self,
         directories: &[Inode],
     ) -> Result<Vec<(Inode, DirectoryEntry)>, FilesError> {
-        let mut files = Vec::new();
+        let mut deletions = Vec::new();
         let mut subdirectories = Vec::new();
         for (parent, entries) in directories.iter().zip(self.list_directories(directories)?) {
             for entry in entries {
                 if entry.attr.is_directory() {
                     subdirectories.push((*parent, entry));
                 } else {
-                    files.push((*parent, entry.name));
+                    deletions.push(encode_unlink(*parent, &entry.name));
                 }
             }
         }
 
-        self.delete_entries(UNLINK, &files)?;
+        ensure_done_or_gone(self.send_batch(deletions)?)?;
         Ok(subdirectories)
-    }
-
-    /// Sends `message` for each pair of a directory and a name. An entry may be gone already.
-    fn delete_entries(
-        &mut self,
-        message: SessionMessage,
-        entries: &[(Inode, Vec<u8>)],
-    ) -> Result<(), FilesError> {
-        let requests = entries.iter().map(|(parent, name)| {
-            let mut request = parent.0.to_be_bytes().to_vec();
-            append_name(&mut request, name);
-            append_root_credentials(&mut request);
-            (message, request)
-        });
-
-        let responses = self.send_batch(requests.collect())?;
-        let mut failures = responses.into_iter().filter_map(Result::err);
-        let failure = failures.find(|status| *status != MasterStatus::ENOENT);
-        failure.map_or(Ok(()), |status| Err(FilesError::Status(status)))
     }
 }
 

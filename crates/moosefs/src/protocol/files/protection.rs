@@ -7,7 +7,7 @@
 //! that only root can enter instead.
 
 use super::settings::{IMMUTABLE_EATTR, PROTECTION_EATTRS_SINCE, encode_set_eattrs};
-use super::tree::{encode_mkdir, encode_rename, encode_rmdir, is_valid_name};
+use super::tree::{encode_mkdir, encode_rename, encode_rmdir, ensure_done_or_gone, is_valid_name};
 use super::{
     DirectoryEntry, FileSystemSession, FilesError, Inode, InodeAttributes, MasterStatus,
     PROTECTION_EATTRS, SNAPSHOT_EATTR, SessionMessage, SessionResponse, SetMode, SetOutcome,
@@ -485,37 +485,8 @@ impl<'session> FileSystemSession<'session> {
         }
         operation(self)
     }
-
-    /// Returns the entry at `path`, and the inode of its directory.
-    fn lookup_with_parent(&mut self, path: &[u8]) -> Result<(Inode, DirectoryEntry), FilesError> {
-        let name_at = path.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
-        let parent = self.lookup_path(&path[..name_at])?.inode;
-        Ok((parent, self.lookup_child(parent, &path[name_at..])?))
-    }
-
-    fn find_child(
-        &mut self,
-        directory: Inode,
-        name: &[u8],
-    ) -> Result<Option<DirectoryEntry>, FilesError> {
-        match self.lookup_child(directory, name) {
-            Err(FilesError::Status(MasterStatus::ENOENT)) => Ok(None),
-            found => found.map(Some),
-        }
-    }
 }
 
 fn only_for_root(attributes: InodeAttributes) -> InodeAttributes {
     InodeAttributes { uid: 0, gid: 0, mode: 0o700, ..attributes }
-}
-
-/// Fails if a request has failed for another reason than that its subject no longer exists.
-fn ensure_done_or_gone(
-    responses: impl IntoIterator<Item = SessionResponse>,
-) -> Result<(), FilesError> {
-    let mut failures = responses.into_iter().filter_map(Result::err);
-    match failures.find(|status| *status != MasterStatus::ENOENT) {
-        Some(status) => Err(FilesError::Status(status)),
-        None => Ok(()),
-    }
 }

@@ -17,6 +17,7 @@ const LOOKUP: SessionMessage = SessionMessage { name: "FUSE_LOOKUP", command: 40
 const GETATTR: SessionMessage = SessionMessage { name: "FUSE_GETATTR", command: 408 };
 const SETATTR: SessionMessage = SessionMessage { name: "FUSE_SETATTR", command: 410 };
 const MKDIR: SessionMessage = SessionMessage { name: "FUSE_MKDIR", command: 418 };
+const UNLINK: SessionMessage = SessionMessage { name: "FUSE_UNLINK", command: 420 };
 const RMDIR: SessionMessage = SessionMessage { name: "FUSE_RMDIR", command: 422 };
 const RENAME: SessionMessage = SessionMessage { name: "FUSE_RENAME", command: 424 };
 const READDIR: SessionMessage = SessionMessage { name: "FUSE_READDIR", command: 428 };
@@ -209,6 +210,28 @@ impl FileSystemSession<'_> {
         self.lookup_children(&[(directory, name)])?.remove(0).map_err(FilesError::Status)
     }
 
+    /// Returns the entry at `path`, and the inode of its directory.
+    pub(super) fn lookup_with_parent(
+        &mut self,
+        path: &[u8],
+    ) -> Result<(Inode, DirectoryEntry), FilesError> {
+        let name_at = path.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+        let parent = self.lookup_path(&path[..name_at])?.inode;
+        Ok((parent, self.lookup_child(parent, &path[name_at..])?))
+    }
+
+    /// Like [`Self::lookup_child`], but returns `None` if there is no such entry.
+    pub(super) fn find_child(
+        &mut self,
+        directory: Inode,
+        name: &[u8],
+    ) -> Result<Option<DirectoryEntry>, FilesError> {
+        match self.lookup_child(directory, name) {
+            Err(FilesError::Status(MasterStatus::ENOENT)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
     /// Looks up several pairs of directory and name in one batch, and returns the entry or the
     /// error status for each. Fails as a whole if any name is invalid.
     pub fn lookup_children(
@@ -216,12 +239,7 @@ impl FileSystemSession<'_> {
         names: &[(Inode, &[u8])],
     ) -> Result<Vec<Result<DirectoryEntry, MasterStatus>>, FilesError> {
         const ENOENT_NOCACHE: MasterStatus = MasterStatus(48);
-        let request = |(directory, name): &(Inode, &[u8])| {
-            let mut request = directory.0.to_be_bytes().to_vec();
-            append_name(&mut request, name);
-            append_root_credentials(&mut request);
-            (LOOKUP, request)
-        };
+        let request = |(directory, name): &(Inode, &[u8])| (LOOKUP, encode_entry(*directory, name));
         if let Some((_, name)) = names.iter().find(|(_, name)| !is_valid_name(name)) {
             return Err(FilesError::InvalidName(name.to_vec()));
         }
@@ -596,12 +614,33 @@ pub(super) fn encode_mkdir(parent: Inode, name: &[u8], mode: u16) -> (SessionMes
     (MKDIR, request)
 }
 
+/// Fails if a request has failed for another reason than that its subject no longer exists.
+pub(super) fn ensure_done_or_gone(
+    responses: impl IntoIterator<Item = super::SessionResponse>,
+) -> Result<(), FilesError> {
+    let mut failures = responses.into_iter().filter_map(Result::err);
+    match failures.find(|status| *status != MasterStatus::ENOENT) {
+        Some(status) => Err(FilesError::Status(status)),
+        None => Ok(()),
+    }
+}
+
 /// Builds the request that removes an empty directory.
 pub(super) fn encode_rmdir(parent: Inode, name: &[u8]) -> (SessionMessage, Vec<u8>) {
+    (RMDIR, encode_entry(parent, name))
+}
+
+/// Builds the request that deletes anything but a directory.
+pub(super) fn encode_unlink(parent: Inode, name: &[u8]) -> (SessionMessage, Vec<u8>) {
+    (UNLINK, encode_entry(parent, name))
+}
+
+/// Builds the payload of a request about one entry of a directory.
+fn encode_entry(parent: Inode, name: &[u8]) -> Vec<u8> {
     let mut request = parent.0.to_be_bytes().to_vec();
     append_name(&mut request, name);
     append_root_credentials(&mut request);
-    (RMDIR, request)
+    request
 }
 
 /// Builds the request that moves an entry. Both places are a directory and a name in it.
