@@ -15,6 +15,10 @@ const PROGRAM: &str = r#"$| = 1;
     }
     print "end\n""#;
 
+/// The errors of a request whose mount is unmounted by force.
+const DISCONNECT_ERRORS: [&str; 2] =
+    ["Software caused connection abort", "Transport endpoint is not connected"];
+
 pub struct DirectoryLoad<'a> {
     world: &'a LabWorld,
     directory: String,
@@ -49,16 +53,34 @@ impl<'a> DirectoryLoad<'a> {
         self.world.wait_until(WRITER_NODE, &condition, 180);
     }
 
-    /// Stops the load, and returns the acknowledged directories that another client does not find.
+    /// Stops the load, which must not have seen an error. Returns the acknowledged directories that
+    /// another client does not find.
     pub fn finish(self) -> Vec<u64> {
-        let w = self.world;
-        w.sh(WRITER_NODE, "touch /run/directories.stop");
-        w.wait_until(
-            WRITER_NODE,
-            "tail -n 1 /run/directories.log | tee /dev/stderr | grep -x end",
-            120,
-        );
+        assert_eq!(self.stop(), "end");
+        self.find_lost()
+    }
 
+    /// Like [`Self::finish`], after a fault that may have rewound the history. A client that has
+    /// seen a lost directory must have been disconnected.
+    pub fn finish_after_rewind(self) -> Vec<u64> {
+        let last_line = self.stop();
+        let lost = self.find_lost();
+
+        let was_disconnected = DISCONNECT_ERRORS.iter().any(|error| last_line.contains(error));
+        assert!(was_disconnected || last_line == "end" && lost.is_empty(), "{last_line}: {lost:?}");
+        lost
+    }
+
+    /// Waits until the load has ended, and returns the last line of its output.
+    fn stop(&self) -> String {
+        let (w, last_line) = (self.world, "tail -n 1 /run/directories.log");
+        w.sh(WRITER_NODE, "touch /run/directories.stop");
+        w.wait_until(WRITER_NODE, &format!("{last_line} | tee /dev/stderr | grep '[a-z]'"), 120);
+        w.sh(WRITER_NODE, last_line).trim().to_owned()
+    }
+
+    fn find_lost(&self) -> Vec<u64> {
+        let w = self.world;
         let numbers = |text: String| text.lines().flat_map(str::parse).collect::<BTreeSet<u64>>();
         let acknowledged = numbers(w.sh(WRITER_NODE, "cat /run/directories.log"));
         let found = numbers(w.sh(READER_NODE, &format!("ls -f {}", self.directory)));

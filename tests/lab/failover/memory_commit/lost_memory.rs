@@ -86,7 +86,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             let delete = "rm /run/mfs-ha/received-tail /var/lib/mfs-ha/tails/*";
             cut_power_during_pause(&runner, &roles, delete).unwrap();
             runner.wait_until_stable(120).unwrap();
-            !directories.finish().is_empty()
+            !directories.finish_after_rewind().is_empty()
         });
         assert!(has_lost_changes);
     }),
@@ -167,7 +167,7 @@ fn cut_both_masters(runner: &ChaosRunner, round: u32) -> usize {
     runner.wait_until_stable(300).unwrap();
     w.wait_until(WRITER_NODE, "tail -n 1 /run/held.log | grep -x end", 240);
 
-    let lost = directories.finish();
+    let lost = directories.finish_after_rewind();
     assert!(lost.iter().all(|number| *number >= flushed), "{flushed} were flushed: {lost:?}");
     let foreign_content = format!("cd {files} && grep -r . | awk -F: '$1 != $2'");
     assert_eq!(w.sh(READER_NODE, &foreign_content), "");
