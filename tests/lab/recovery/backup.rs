@@ -131,15 +131,16 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_script_can_tell_that_the_earlier_backups_are_gone", |w| {
         let directory = w.state_dir().join("removable");
-        let missing_disk = || {
+        let missing_disk = |exit_code| {
             let args = ["backup-meta", "--to", directory.to_str().unwrap(), "--json"];
-            w.mfsctl(&args, BACKUP_TIMEOUT_SECS).assert_exit(0).json()["missing_disk"].take()
+            w.mfsctl(&args, BACKUP_TIMEOUT_SECS).assert_exit(exit_code).json()["missing_disk"]
+                .take()
         };
-        assert!(missing_disk().is_null());
+        assert!(missing_disk(0).is_null());
 
         fs::remove_dir_all(&directory).unwrap();
-        assert!(missing_disk().as_str().unwrap().contains("earlier backups are no longer in"));
-        assert!(missing_disk().is_null());
+        assert!(missing_disk(4).as_str().unwrap().contains("earlier backups are no longer in"));
+        assert!(missing_disk(0).is_null());
     }),
     ("a_metalogger_is_copied_too", |w| {
         let run = w
