@@ -59,7 +59,7 @@ start_master() {
 # start_chunkserver NUMBER tmpfs|xfs SYNC_WRITES DELAY_MS: starts a chunkserver whose disk is in memory. On XFS, it has the
 # configuration that mfsctl writes.
 start_chunkserver() {
-  local home=$dir/chunkserver$1 environment=()
+  local home=$dir/chunkserver$1
   mkdir -p "$home"
   mount -t tmpfs chunks "$home"
   mkdir "$home/disk"
@@ -73,12 +73,18 @@ start_chunkserver() {
     mount -o loop "$home/image" "$home/disk"
     echo 'HDD_FSYNC_BEFORE_CLOSE = 1' >>"$home/cfg"
   fi
-  if [ "$3" = yes ]; then
+  run_chunkserver "$1" "$3" "$4"
+}
+
+# run_chunkserver NUMBER SYNC_WRITES DELAY_MS: starts the process of a chunkserver that has its disk.
+run_chunkserver() {
+  local environment=()
+  if [ "$2" = yes ]; then
     "$NODE_PROGRAM" chunk-commit prepare "$1" "$(command -v mfschunkserver)" 9421
     mapfile -t environment <"$dir/run/mfs-chunk-commit/$1.env"
   fi
 
-  with_slow_flushes "$4" env "${environment[@]}" mfschunkserver -c "$home/cfg" -f start >>"$dir/log" 2>&1 &
+  with_slow_flushes "$3" env "${environment[@]}" mfschunkserver -c "$dir/chunkserver$1/cfg" -f start >>"$dir/log" 2>&1 &
   disown
 }
 
