@@ -65,7 +65,7 @@ fn serialized_host_plan(node: &str) -> HostPlan {
 }
 
 fn make_plan(stages: Vec<PlaybookStage>, hosts: Vec<HostPlan>) -> ClusterPlan {
-    ClusterPlan { playbook: "test".to_owned(), stages, hosts, notes: Vec::new() }
+    ClusterPlan { playbook: "test".to_owned(), stages, hosts, ..ClusterPlan::default() }
 }
 
 /// Eight fake nodes on which every command succeeds by default, with the events that the engine

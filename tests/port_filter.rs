@@ -24,14 +24,14 @@ const CONFIG: &str = "# a comment\n9421 10.1.0.2/32 10.7.0.0/16\n";
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// A server that listens on the ports 9421 and 8080, and a machine with all its peers' addresses.
-struct Network {
+struct TestNetwork {
     server: String,
     peers: String,
     dir: TempDir,
     listeners: Vec<TcpListener>,
 }
 
-impl Network {
+impl TestNetwork {
     fn new() -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let id = format!("{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::SeqCst));
@@ -87,7 +87,7 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for TestNetwork {
     fn drop(&mut self) {
         for name in [&self.server, &self.peers] {
             let _ = Command::new("ip").args(["netns", "delete", name]).output();
@@ -112,7 +112,7 @@ fn assert_success(output: Output) -> String {
 
 #[test]
 fn only_the_listed_sources_and_the_server_itself_reach_a_port() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     assert!(network.reaches(OUTSIDE, 9421));
 
     network.load(CONFIG);
@@ -130,7 +130,7 @@ fn only_the_listed_sources_and_the_server_itself_reach_a_port() {
 
 #[test]
 fn a_filtered_port_is_closed_over_ipv6() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     assert!((0..10).any(|_| network.reaches(OUTSIDE_IPV6, 9421)), "the link is not ready");
 
     network.load(CONFIG);
@@ -140,7 +140,7 @@ fn a_filtered_port_is_closed_over_ipv6() {
 
 #[test]
 fn a_port_for_everybody_has_no_policy() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     network.load(CONFIG);
 
     network.load("9421 0.0.0.0/0\n");
@@ -150,7 +150,7 @@ fn a_port_for_everybody_has_no_policy() {
 
 #[test]
 fn an_update_drops_no_packet_of_a_source_that_stays_admitted() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     let mut sender = network.connect_from(&network.peers, INSIDE, 9421).unwrap();
     let (mut receiver, _) = network.listeners[0].accept().unwrap();
     let is_updating = AtomicBool::new(true);
@@ -179,7 +179,7 @@ fn an_update_drops_no_packet_of_a_source_that_stays_admitted() {
 
 #[test]
 fn the_filter_survives_a_firewall_reload_and_notices_a_flush() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     network.load(CONFIG);
 
     network.sh("nft flush ruleset");
@@ -192,7 +192,7 @@ fn the_filter_survives_a_firewall_reload_and_notices_a_flush() {
 
 #[test]
 fn other_policies_stay_and_the_hold_on_clients_wins() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     let hold = "src 0.0.0.0/0 dst 0.0.0.0/0 proto tcp dport 9421 dir in";
     network.sh("ip xfrm policy add src 10.5.0.0/16 dst 0.0.0.0/0 proto tcp dport 9421 dir in");
     let foreign = network.sh("ip xfrm policy list");
@@ -210,7 +210,7 @@ fn other_policies_stay_and_the_hold_on_clients_wins() {
 
 #[test]
 fn a_filtered_port_is_not_used_for_outgoing_connections() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     let reserved = "/proc/sys/net/ipv4/ip_local_reserved_ports";
     network.sh(&format!("echo 50000 >{reserved}"));
 
@@ -220,7 +220,7 @@ fn a_filtered_port_is_not_used_for_outgoing_connections() {
 
 #[test]
 fn a_source_that_cannot_be_admitted_blocks_nobody() {
-    let network = Network::new();
+    let network = TestNetwork::new();
     fs::write(network.dir.path().join("ports.conf"), "9421 10.1.0.2x\n").unwrap();
 
     assert!(!network.run_on_server("sh mfs-ports load ports.conf").status.success());

@@ -44,12 +44,6 @@ impl<'a> PlaybookJob<'a> {
         Ok(Self { playbook, cluster, scope, options, state, plan })
     }
 
-    /// Returns the servers whose ports must admit new nodes or networks before this job runs.
-    pub fn admitting_servers(&self) -> BTreeSet<String> {
-        let Self { playbook, cluster, state, scope, plan, .. } = self;
-        plan::find_admitting_servers(&playbook.name, cluster, state, scope, &plan.hosts)
-    }
-
     pub fn cluster(&self) -> &'a Cluster {
         self.cluster
     }
@@ -273,7 +267,7 @@ mod tests {
                 unknown: unknown.map(str::to_owned),
                 stages,
             }],
-            notes: Vec::new(),
+            ..ClusterPlan::default()
         }
     }
 

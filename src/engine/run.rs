@@ -91,6 +91,6 @@ fn plan_undo(plan: &ClusterPlan, stage: &PlaybookStage, results: &HostResults) -
         playbook: plan.playbook.clone(),
         stages: vec![undo_stage],
         hosts,
-        notes: Vec::new(),
+        ..ClusterPlan::default()
     }
 }

@@ -10,7 +10,7 @@ use crate::inventory::export::{allows_mount, keeps_access};
 use crate::inventory::layout::moosefs::{ADMIN_MOUNT, port_for_chunkservers, port_for_metaloggers};
 use crate::inventory::layout::scheduler::COPY_MOUNT;
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::inventory::ports::{Service, is_admitted};
+use crate::inventory::ports::{PortService, is_admitted};
 use crate::step::moosefs::exports::ExportChange;
 use crate::step::{ClusterState, facts_of};
 
@@ -31,7 +31,7 @@ pub fn mounts_losing_access<'a>(
             !keeps_access(current, planned, session.address, &session.directory)
                 && !is_replaced_by_working_mount(cluster, session)
         }
-        None => !is_admitted(cluster, Service::Clients, session.address),
+        None => !is_admitted(cluster, PortService::Clients, session.address),
     };
 
     // A mount whose directory was deleted does not work anyway.
@@ -60,8 +60,8 @@ pub fn daemons_losing_access(
     state: &ClusterState,
 ) -> BTreeSet<(Ipv4Addr, NodeRole)> {
     let ports = [
-        (port_for_chunkservers(cluster), Service::Chunkservers, NodeRole::Chunkserver),
-        (port_for_metaloggers(cluster), Service::Metaloggers, NodeRole::Metalogger),
+        (port_for_chunkservers(cluster), PortService::Chunkservers, NodeRole::Chunkserver),
+        (port_for_metaloggers(cluster), PortService::Metaloggers, NodeRole::Metalogger),
     ];
 
     let mut daemons = BTreeSet::new();

@@ -14,7 +14,7 @@ use crate::fact::{HostFacts, port_filter};
 use crate::inventory::layout::high_availability::KEEPALIVED_UNIT;
 use crate::inventory::layout::moosefs::MASTER_UNIT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::inventory::ports::{Service, node_ports};
+use crate::inventory::ports::{PortService, node_ports};
 use crate::step::moosefs::client::is_mount_served;
 use crate::step::moosefs::departure::{self, DepartureStage};
 use crate::step::os::firewall::{self, FirewallOpening};
@@ -183,11 +183,14 @@ fn blocked_master_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BT
     let mut blocked = Vec::new();
     for port in node_ports(cluster, node) {
         let connects = |other: &&Node| match port.service {
-            Service::Metaloggers => other.has_role(NodeRole::Metalogger),
-            Service::Clients | Service::Chunkservers | Service::Replication => {
+            PortService::Metaloggers => other.has_role(NodeRole::Metalogger),
+            PortService::Clients | PortService::Chunkservers | PortService::Replication => {
                 port.admits(other.address)
             }
-            Service::Chunks | Service::WebMonitor | Service::Votes | Service::Jobs => false,
+            PortService::Chunks
+            | PortService::WebMonitor
+            | PortService::Votes
+            | PortService::Jobs => false,
         };
         for other in cluster.nodes.iter().filter(|other| other.name != node.name).filter(connects) {
             let opening = FirewallOpening::tcp(port.number, other.address.into());

@@ -16,7 +16,7 @@ use crate::fact::requirements::{Interference, RequirementFacts};
 use crate::fact::system::{SelinuxState, SystemFacts};
 use crate::inventory::layout::high_availability::is_witness;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::inventory::ports::{NodePort, Service, node_ports};
+use crate::inventory::ports::{NodePort, PortService, node_ports};
 use crate::step::StepView;
 use crate::step::os::package::{can_install, missing_moosefs_packages};
 use crate::step::os::repository::package_source_name;
@@ -109,7 +109,9 @@ pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node
         is_master || (other.has_role(NodeRole::Master) && !uses_separate_network(cluster, node))
     }) {
         let is_used = |port: &NodePort| match port.service {
-            Service::Clients | Service::Chunks => is_master || node.has_role(NodeRole::Client),
+            PortService::Clients | PortService::Chunks => {
+                is_master || node.has_role(NodeRole::Client)
+            }
             _ => port.admits(node.address),
         };
         let ports = node_ports(cluster, other).into_iter().filter(is_used).map(|port| port.number);

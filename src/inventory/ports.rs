@@ -20,7 +20,7 @@ pub const STAGE: &str = "firewall";
 
 /// What a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Service {
+pub enum PortService {
     /// The master's port for mounts and administrative commands.
     Clients,
     /// The master's port for chunkservers.
@@ -38,7 +38,7 @@ pub enum Service {
     Jobs,
 }
 
-impl Service {
+impl PortService {
     /// Returns its name in messages.
     pub fn label(self) -> &'static str {
         match self {
@@ -58,7 +58,7 @@ impl Service {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodePort {
     pub number: u16,
-    pub service: Service,
+    pub service: PortService,
     /// The networks that need the port, sorted and merged. `0.0.0.0/0` stands for everybody. A node
     /// always reaches its own ports, whether or not it is listed.
     pub sources: Vec<Ipv4Net>,
@@ -72,7 +72,7 @@ impl NodePort {
     /// Returns whether the port filter closes the port to anybody.
     pub fn is_filtered(&self, cluster: &Cluster) -> bool {
         let admits_everybody = self.sources.contains(&Ipv4Net::default())
-            || (self.service == Service::WebMonitor && cluster.moosefs.cgi_unfiltered);
+            || (self.service == PortService::WebMonitor && cluster.moosefs.cgi_unfiltered);
         cluster.firewall && !admits_everybody
     }
 
@@ -88,20 +88,20 @@ pub fn node_ports(cluster: &Cluster, node: &Node) -> Vec<NodePort> {
     let mut services = Vec::new();
     if node.has_role(NodeRole::Master) {
         services.extend([
-            (master_port(cluster, "MATOCL_LISTEN_PORT", CLIENT_PORT), Service::Clients),
-            (port_for_chunkservers(cluster), Service::Chunkservers),
-            (port_for_metaloggers(cluster), Service::Metaloggers),
-            (cluster.moosefs.cgi_port, Service::WebMonitor),
-            (cluster.drbd.port, Service::Replication),
+            (master_port(cluster, "MATOCL_LISTEN_PORT", CLIENT_PORT), PortService::Clients),
+            (port_for_chunkservers(cluster), PortService::Chunkservers),
+            (port_for_metaloggers(cluster), PortService::Metaloggers),
+            (cluster.moosefs.cgi_port, PortService::WebMonitor),
+            (cluster.drbd.port, PortService::Replication),
         ]);
     }
     if node.has_role(NodeRole::Master) || is_witness(cluster, node) {
-        services.push((cluster.ha.witness_port, Service::Votes));
+        services.push((cluster.ha.witness_port, PortService::Votes));
     }
     if cluster.runs_jobs(node) {
-        services.push((cluster.jobs_port(), Service::Jobs));
+        services.push((cluster.jobs_port(), PortService::Jobs));
     }
-    services.extend(node.chunkservers().map(|server| (server.port(), Service::Chunks)));
+    services.extend(node.chunkservers().map(|server| (server.port(), PortService::Chunks)));
     services.sort_unstable();
 
     let with_sources = |(number, service)| NodePort {
@@ -113,7 +113,7 @@ pub fn node_ports(cluster: &Cluster, node: &Node) -> Vec<NodePort> {
 }
 
 /// Returns whether the port filters of both masters let `address` reach their port for `service`.
-pub fn is_admitted(cluster: &Cluster, service: Service, address: Ipv4Addr) -> bool {
+pub fn is_admitted(cluster: &Cluster, service: PortService, address: Ipv4Addr) -> bool {
     cluster.masters().into_iter().all(|master| {
         let is_own = cluster.source_addresses(master).any(|own| own == address);
         let admits = |port: &NodePort| port.admits(address) || !port.is_filtered(cluster);
@@ -126,19 +126,19 @@ pub fn is_admitted(cluster: &Cluster, service: Service, address: Ipv4Addr) -> bo
 }
 
 /// Returns the networks that need `service` on `node`.
-fn service_sources(cluster: &Cluster, node: &Node, service: Service) -> Vec<Ipv4Net> {
+fn service_sources(cluster: &Cluster, node: &Node, service: PortService) -> Vec<Ipv4Net> {
     let connects = |other: &&Node| {
         let is_master = other.has_role(NodeRole::Master);
         match service {
-            Service::Clients | Service::Chunks => true,
-            Service::Chunkservers => other.has_role(NodeRole::Chunkserver),
-            Service::Metaloggers => {
+            PortService::Clients | PortService::Chunks => true,
+            PortService::Chunkservers => other.has_role(NodeRole::Chunkserver),
+            PortService::Metaloggers => {
                 is_master || other.has_role(NodeRole::Metalogger) || cluster.stores_backups(other)
             }
-            Service::WebMonitor | Service::Replication | Service::Votes => is_master,
+            PortService::WebMonitor | PortService::Replication | PortService::Votes => is_master,
             // The masters read the results of all jobs, and the other nodes ask the masters whether
             // expiry is paused.
-            Service::Jobs => {
+            PortService::Jobs => {
                 is_master || (node.has_role(NodeRole::Master) && cluster.runs_jobs(other))
             }
         }
@@ -147,10 +147,10 @@ fn service_sources(cluster: &Cluster, node: &Node, service: Service) -> Vec<Ipv4
     let hosts = nodes.flat_map(|other| outgoing_addresses(cluster, other)).map(Ipv4Net::from);
 
     let named: Vec<&String> = match service {
-        Service::Clients | Service::Chunks => {
+        PortService::Clients | PortService::Chunks => {
             cluster.exports.iter().map(|export| &export.network).collect()
         }
-        Service::WebMonitor => cluster.moosefs.cgi_networks.iter().collect(),
+        PortService::WebMonitor => cluster.moosefs.cgi_networks.iter().collect(),
         _ => Vec::new(),
     };
     let networks = named.into_iter().flat_map(|network| parse_prefixes(network));
@@ -204,7 +204,7 @@ nodes:
         parse("auth: auth-code", &format!("auth: auth-code, {keys}"))
     }
 
-    fn admits(cluster: &Cluster, service: Service, address: &str) -> bool {
+    fn admits(cluster: &Cluster, service: PortService, address: &str) -> bool {
         is_admitted(cluster, service, address.parse().unwrap())
     }
 
@@ -212,21 +212,21 @@ nodes:
     fn each_port_of_the_master_admits_the_roles_that_use_it() {
         let cluster = parse_inventory_text("ports.yaml", INVENTORY).unwrap().cluster;
         for (service, address, expected) in [
-            (Service::Clients, "10.0.0.5", true),
-            (Service::Clients, "10.5.0.2", false),
-            (Service::Clients, "10.5.0.3", true),
-            (Service::Clients, "10.5.0.6", true),
-            (Service::Clients, "10.5.0.7", false),
-            (Service::Chunkservers, "10.1.0.3", true),
-            (Service::Chunkservers, "10.0.0.6", false),
-            (Service::Chunkservers, "10.5.0.3", false),
-            (Service::Metaloggers, "10.0.0.10", true),
-            (Service::Metaloggers, "10.0.0.4", true),
-            (Service::Metaloggers, "10.1.0.5", true),
-            (Service::Metaloggers, "10.0.0.3", false),
-            (Service::Replication, "10.0.0.2", true),
-            (Service::Replication, "10.0.0.3", false),
-            (Service::WebMonitor, "10.0.0.6", false),
+            (PortService::Clients, "10.0.0.5", true),
+            (PortService::Clients, "10.5.0.2", false),
+            (PortService::Clients, "10.5.0.3", true),
+            (PortService::Clients, "10.5.0.6", true),
+            (PortService::Clients, "10.5.0.7", false),
+            (PortService::Chunkservers, "10.1.0.3", true),
+            (PortService::Chunkservers, "10.0.0.6", false),
+            (PortService::Chunkservers, "10.5.0.3", false),
+            (PortService::Metaloggers, "10.0.0.10", true),
+            (PortService::Metaloggers, "10.0.0.4", true),
+            (PortService::Metaloggers, "10.1.0.5", true),
+            (PortService::Metaloggers, "10.0.0.3", false),
+            (PortService::Replication, "10.0.0.2", true),
+            (PortService::Replication, "10.0.0.3", false),
+            (PortService::WebMonitor, "10.0.0.6", false),
         ] {
             assert_eq!(admits(&cluster, service, address), expected, "{service:?} {address}");
         }
@@ -235,24 +235,24 @@ nodes:
     #[test]
     fn an_export_to_everybody_opens_only_the_ports_for_clients() {
         let cluster = parse("10.5.0.3-10.5.0.6", "'*'").unwrap();
-        assert!(admits(&cluster, Service::Clients, "203.0.113.1"));
-        assert!(!admits(&cluster, Service::Metaloggers, "203.0.113.1"));
+        assert!(admits(&cluster, PortService::Clients, "203.0.113.1"));
+        assert!(!admits(&cluster, PortService::Metaloggers, "203.0.113.1"));
     }
 
     #[test]
     fn firewall_no_admits_everybody() {
         let cluster = parse("name: ports", "name: ports\nfirewall: no").unwrap();
-        assert!(admits(&cluster, Service::Metaloggers, "203.0.113.1"));
+        assert!(admits(&cluster, PortService::Metaloggers, "203.0.113.1"));
     }
 
     #[test]
     fn the_inventory_says_who_sees_the_web_monitor() {
         let named = with_moosefs_keys("cgi_networks: [10.7.0.0/24]").unwrap();
-        assert!(admits(&named, Service::WebMonitor, "10.7.0.9"));
-        assert!(!admits(&named, Service::WebMonitor, "10.7.1.9"));
+        assert!(admits(&named, PortService::WebMonitor, "10.7.0.9"));
+        assert!(!admits(&named, PortService::WebMonitor, "10.7.1.9"));
 
         let public = with_moosefs_keys("cgi_public: yes").unwrap();
-        assert!(admits(&public, Service::WebMonitor, "10.7.1.9"));
+        assert!(admits(&public, PortService::WebMonitor, "10.7.1.9"));
 
         assert!(with_moosefs_keys("cgi_networks: office").is_none());
         assert!(with_moosefs_keys("cgi_networks: 10.7.0.9, cgi_public: no").is_none());

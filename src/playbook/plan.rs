@@ -55,7 +55,7 @@ impl PlanScope {
 }
 
 /// The actions that a playbook has to execute on each host, with the stages that order them.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ClusterPlan {
     pub playbook: String,
     pub stages: Vec<PlaybookStage>,
@@ -63,6 +63,8 @@ pub struct ClusterPlan {
     pub hosts: Vec<HostPlan>,
     /// Notes about what the installed versions lack, which no action of the plan can fix.
     pub notes: Vec<String>,
+    /// The servers whose ports must admit new nodes or networks before the plan runs.
+    pub admitting_servers: BTreeSet<String>,
 }
 
 /// The part of a plan that concerns one host.
@@ -215,15 +217,16 @@ pub fn build_plan(
     } else {
         Vec::new()
     };
-    let admitting = find_admitting_servers(&playbook.name, cluster, state, scope, &hosts);
-    if !admitting.is_empty() {
+    let admitting_servers = find_admitting_servers(playbook, cluster, state, scope, &hosts);
+    if !admitting_servers.is_empty() {
         notes.push(format!(
             "first, the ports of {} will admit the inventory's new nodes and networks",
-            format_count(admitting.len(), "other server")
+            format_count(admitting_servers.len(), "other server")
         ));
     }
 
-    let plan = ClusterPlan { playbook: playbook.name.clone(), stages, hosts, notes };
+    let plan =
+        ClusterPlan { playbook: playbook.name.clone(), stages, hosts, notes, admitting_servers };
     tracing::debug!(
         target: "plan",
         playbook = plan.playbook,
@@ -239,8 +242,8 @@ pub fn build_plan(
 ///
 /// The set is empty unless an observed port filter lacks a source. The masters are always observed,
 /// and their filters list every node and every export.
-pub fn find_admitting_servers(
-    playbook: &str,
+fn find_admitting_servers(
+    playbook: &Playbook,
     cluster: &Cluster,
     state: &ClusterState,
     scope: &PlanScope,
@@ -250,7 +253,8 @@ pub fn find_admitting_servers(
         step::facts_of(state, &node.name)
             .is_some_and(|facts| port_filter::widened_rules(cluster, node, facts).is_some())
     };
-    let may_connect_newcomer = ["provision", "client-mount"].contains(&playbook)
+    let mut steps = playbook.stages.iter().flat_map(|stage| &stage.steps);
+    let may_connect_newcomer = steps.any(|step| step == "client-mounts")
         && !scope.skip.iter().any(|stage| stage == ports::STAGE)
         && hosts.iter().any(|host| host.actions().next().is_some());
     if !may_connect_newcomer || !cluster.nodes.iter().any(lacks_source) {

@@ -306,7 +306,7 @@ mod tests {
             playbook: "p".to_owned(),
             stages: Vec::new(),
             hosts: vec![host],
-            notes: Vec::new(),
+            ..ClusterPlan::default()
         };
         assert!(
             render_plan(&plan, false, false, &SecretMasker::default())
@@ -371,8 +371,12 @@ mod tests {
         ];
 
         let stages = crate::playbook::load_embedded_playbook("provision").unwrap().stages;
-        let plan =
-            ClusterPlan { playbook: "provision".to_owned(), stages, hosts, notes: Vec::new() };
+        let plan = ClusterPlan {
+            playbook: "provision".to_owned(),
+            stages,
+            hosts,
+            ..ClusterPlan::default()
+        };
         insta::assert_snapshot!(
             "summary",
             render_plan_summary(&plan, false, false, &SecretMasker::default())

@@ -345,7 +345,7 @@ fn plan_forced_failover(
         playbook: "failover --force".to_owned(),
         stages: vec![stage],
         hosts,
-        notes: Vec::new(),
+        ..ClusterPlan::default()
     }
 }
 

@@ -195,7 +195,7 @@ mod tests {
             playbook: "upgrade".to_owned(),
             stages: Vec::new(),
             hosts: vec![off],
-            notes: Vec::new(),
+            ..ClusterPlan::default()
         };
 
         assert_eq!(

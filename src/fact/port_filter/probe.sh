@@ -4,6 +4,7 @@ if ! policies=$(ip xfrm policy list dir in 2>&1); then
   echo "failed $(printf '%s\n' "$policies" | head -n 1)"
   return 0
 fi
+# The policies of mfs-ports have these two priorities, whatever their ports are.
 case $policies in *'priority 210000942'[12]*) echo policies ;; esac
 
 [ -e /etc/mfs-ports.conf ] || return 0

@@ -9,7 +9,7 @@ use super::super::{CLUSTER, Findings};
 use super::DoctorContext;
 use crate::fact::checkup::CheckupFacts;
 use crate::inventory::model::{Node, NodeRole, VersionLine};
-use crate::inventory::ports::{NodePort, Service, node_ports};
+use crate::inventory::ports::{NodePort, PortService, node_ports};
 use crate::step::facts_of;
 use crate::step::os::firewall;
 
@@ -67,7 +67,7 @@ pub fn check_firewall_and_selinux(
 pub fn check_unfiltered_ports(context: &DoctorContext, findings: &mut Findings) {
     let cluster = context.cluster;
     let needs_no_password = |port: &NodePort| {
-        use Service::{Chunks, Clients, Metaloggers, WebMonitor};
+        use PortService::{Chunks, Clients, Metaloggers, WebMonitor};
         matches!(port.service, Clients | Metaloggers | Chunks)
             || (port.service == WebMonitor && cluster.moosefs.cgi_public)
     };

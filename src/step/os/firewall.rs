@@ -228,7 +228,7 @@ mod tests {
 
     use super::*;
     use crate::inventory::model::NodeRole;
-    use crate::inventory::ports::{Service, node_ports};
+    use crate::inventory::ports::{PortService, node_ports};
     use crate::step::testing::{
         StepFixture, action_argv, action_titles, planned_actions, render_outcome,
     };
@@ -628,7 +628,7 @@ mod tests {
             world.facts_mut("node1").firewall = firewall;
             let view = world.view("node1");
             let ports = node_ports(view.cluster, view.node);
-            let port = ports.iter().find(|port| port.service == Service::Metaloggers).unwrap();
+            let port = ports.iter().find(|port| port.service == PortService::Metaloggers).unwrap();
             is_closed_to_others(view.cluster, view.node, view.facts, port)
         };
 

@@ -13,7 +13,7 @@ use crate::fact::conversion::is_old_master;
 use crate::fact::port_filter::{PortRule, installed_rules};
 use crate::inventory::layout::port_filter::{CONFIG_FILE, FILES, SCRIPT, UNIT, UNIT_FILE};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::inventory::ports::{NodePort, Service, node_ports};
+use crate::inventory::ports::{NodePort, PortService, node_ports};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::moosefs::daemon::{self, script_command};
 use crate::step::moosefs::departure::{self, NODE_REMOVED_REASON};
@@ -63,7 +63,7 @@ pub fn needed_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<No
     };
 
     let mut ports = node_ports(cluster, node);
-    for port in ports.iter_mut().filter(|port| port.service == Service::Chunks) {
+    for port in ports.iter_mut().filter(|port| port.service == PortService::Chunks) {
         if let Some(network) = storage_network(port.number) {
             port.admit(network);
         }
@@ -80,7 +80,7 @@ pub fn wanted_rules(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<Po
 
     let needed = needed_ports(cluster, node, facts)
         .into_iter()
-        .filter(|port| !(port.service == Service::WebMonitor && cluster.moosefs.cgi_unfiltered))
+        .filter(|port| !(port.service == PortService::WebMonitor && cluster.moosefs.cgi_unfiltered))
         .map(|port| PortRule { port: port.number, sources: port.sources });
     let lingering = installed_rules(facts)
         .into_iter()
@@ -241,7 +241,7 @@ pub fn format_config(cluster: &Cluster, rules: &[PortRule]) -> String {
 mod tests {
     use super::*;
     use crate::fact::network::InterfaceAddress;
-    use crate::playbook::plan::{PlanScope, find_admitting_servers};
+    use crate::playbook::plan::PlanScope;
     use crate::step::testing::{
         STORAGE_NODE, StepFixture, action_titles, cluster_with_node3, expect_refusal,
         planned_actions, step_planner,
@@ -400,9 +400,7 @@ mod tests {
     #[test]
     fn a_limited_run_first_updates_the_other_servers() {
         let admitting = |world: &StepFixture, scope: &PlanScope| {
-            let hosts = world.plan_playbook("provision", scope).hosts;
-            let StepFixture { cluster, state, .. } = world;
-            Vec::from_iter(find_admitting_servers("provision", cluster, state, scope, &hosts))
+            Vec::from_iter(world.plan_playbook("provision", scope).admitting_servers)
         };
         let mut world = filtered_cluster();
         let limited = PlanScope::for_hosts(["node5".to_owned()], &[]);

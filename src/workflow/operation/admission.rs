@@ -20,7 +20,7 @@ impl Operation<'_> {
     /// the job from running.
     pub(super) fn admit_newcomers(&mut self, job: &PlaybookJob) -> Result<HostResults> {
         let cluster = job.cluster();
-        let servers = job.admitting_servers();
+        let servers = job.plan.admitting_servers.clone();
         let mut results = HostResults::new();
         if servers.is_empty() {
             return Ok(results);

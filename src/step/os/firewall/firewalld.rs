@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 
 use super::matching::{
-    AddressRange, AllowRule, EVERYBODY, RuleChanges, Traffic, address_range, host_range,
+    AcceptedTraffic, AddressRange, AllowRule, EVERYBODY, RuleChanges, address_range, host_range,
     is_covered, parse_port_range,
 };
 use super::opening::{FirewallNeeds, FirewallOpening, format_openings};
@@ -154,10 +154,10 @@ fn parse_zone_rules(needs: &FirewallNeeds, lines: &[String]) -> Vec<AllowRule> {
         let mut words = line.split_whitespace();
         match words.next() {
             Some("target:") if words.any(|word| word == "ACCEPT") => {
-                rules.push(for_everybody(Traffic::All));
+                rules.push(for_everybody(AcceptedTraffic::All));
             }
             Some("protocols:") if words.any(|word| word == "vrrp") => {
-                rules.push(for_everybody(Traffic::Vrrp));
+                rules.push(for_everybody(AcceptedTraffic::Vrrp));
             }
             Some("ports:") => rules.extend(words.flat_map(|ports| parse_ports(needs, ports))),
             Some("rule") => rules.extend(parse_rich_rule(needs, line)),
@@ -178,7 +178,7 @@ fn parse_ports(needs: &FirewallNeeds, text: &str) -> Vec<AllowRule> {
     if openings.clone().all(|opening| needs.may_have_opened(&opening)) {
         return openings.map(AllowRule::own).collect();
     }
-    vec![AllowRule { traffic: Traffic::Tcp(ports), source: EVERYBODY, opening: None }]
+    vec![AllowRule { traffic: AcceptedTraffic::Tcp(ports), source: EVERYBODY, opening: None }]
 }
 
 /// Parses a rich rule that accepts all traffic, TCP ports or VRRP from a source.
@@ -186,12 +186,12 @@ fn parse_rich_rule(needs: &FirewallNeeds, rule: &str) -> Option<AllowRule> {
     let (from, remainder) =
         rule.strip_prefix("rule family=\"ipv4\" source address=\"")?.split_once("\" ")?;
     let (traffic, port) = match remainder {
-        "accept" => (Traffic::All, None),
-        "protocol value=\"vrrp\" accept" => (Traffic::Vrrp, None),
+        "accept" => (AcceptedTraffic::All, None),
+        "protocol value=\"vrrp\" accept" => (AcceptedTraffic::Vrrp, None),
         _ => {
             let ports = remainder.strip_prefix("port port=\"")?;
             let ports = parse_port_range(ports.strip_suffix("\" protocol=\"tcp\" accept")?)?;
-            (Traffic::Tcp(ports.clone()), Some(*ports.start()))
+            (AcceptedTraffic::Tcp(ports.clone()), Some(*ports.start()))
         }
     };
 

@@ -16,7 +16,7 @@ pub(super) const EVERYBODY: AddressRange = (0, u32::MAX);
 
 /// The traffic that a rule accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Traffic {
+pub(super) enum AcceptedTraffic {
     All,
     Tcp(RangeInclusive<u16>),
     Vrrp,
@@ -25,7 +25,7 @@ pub(super) enum Traffic {
 /// A rule that accepts traffic from a range of addresses.
 #[derive(Debug, Clone)]
 pub(super) struct AllowRule {
-    pub traffic: Traffic,
+    pub traffic: AcceptedTraffic,
     pub source: AddressRange,
     /// The opening for which mfsctl has added the rule. `None` for the administrator's rules.
     pub opening: Option<FirewallOpening>,
@@ -35,23 +35,25 @@ impl AllowRule {
     /// Returns mfsctl's rule for `opening`.
     pub fn own(opening: FirewallOpening) -> Self {
         Self {
-            traffic: opening.port.map_or(Traffic::Vrrp, |port| Traffic::Tcp(port..=port)),
+            traffic: opening
+                .port
+                .map_or(AcceptedTraffic::Vrrp, |port| AcceptedTraffic::Tcp(port..=port)),
             source: opening.source.map_or(EVERYBODY, address_range),
             opening: Some(opening),
         }
     }
 
     /// Returns the administrator's rule, unless `source` is neither an address nor a network.
-    pub fn foreign(traffic: Traffic, source: &str) -> Option<Self> {
+    pub fn foreign(traffic: AcceptedTraffic, source: &str) -> Option<Self> {
         Some(Self { traffic, source: parse_network_range(source)?, opening: None })
     }
 
     /// Returns whether it accepts the TCP `port`, or VRRP for `None`.
     fn accepts(&self, port: Option<u16>) -> bool {
         match &self.traffic {
-            Traffic::All => true,
-            Traffic::Tcp(ports) => port.is_some_and(|port| ports.contains(&port)),
-            Traffic::Vrrp => port.is_none(),
+            AcceptedTraffic::All => true,
+            AcceptedTraffic::Tcp(ports) => port.is_some_and(|port| ports.contains(&port)),
+            AcceptedTraffic::Vrrp => port.is_none(),
         }
     }
 }
@@ -140,6 +142,9 @@ pub(super) fn parse_port_range(text: &str) -> Option<RangeInclusive<u16>> {
 }
 
 /// Parses a list of TCP ports and ranges, such as `9419-9421, 9425` or ufw's `9419:9421,9425`.
-pub(super) fn parse_port_list(list: &str) -> Vec<Traffic> {
-    list.split(',').filter_map(|part| parse_port_range(part.trim())).map(Traffic::Tcp).collect()
+pub(super) fn parse_port_list(list: &str) -> Vec<AcceptedTraffic> {
+    list.split(',')
+        .filter_map(|part| parse_port_range(part.trim()))
+        .map(AcceptedTraffic::Tcp)
+        .collect()
 }

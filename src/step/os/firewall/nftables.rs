@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::matching::{AllowRule, RuleChanges, Traffic, parse_port_list};
+use super::matching::{AcceptedTraffic, AllowRule, RuleChanges, parse_port_list};
 use super::opening::{FirewallOpening, format_openings};
 use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
 use crate::step::config::managed_block;
@@ -93,7 +93,7 @@ pub(super) fn parse_nft_rules(lines: &[String]) -> Vec<AllowRule> {
 /// condition. An example is `ip saddr { 10.0.0.0/24, 10.1.0.0/24 } tcp dport 9419-9422 accept`.
 fn parse_foreign(rule: &str) -> Option<Vec<AllowRule>> {
     let mut sources = None;
-    let mut traffic = vec![Traffic::All];
+    let mut traffic = vec![AcceptedTraffic::All];
     let mut rest = rule.split(" comment ").next()?;
     while rest != "accept" {
         let (selector, after) = rest.split_at(rest.match_indices(' ').nth(1)?.0);

@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use crate::fact::HostFacts;
 use crate::fact::port_filter::{installed_rules, parse_prefix};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::inventory::ports::Service;
+use crate::inventory::ports::PortService;
 use crate::step::os::port_filter::{needed_ports, wanted_rules};
 
 /// Incoming traffic that a node's firewall must allow.
@@ -124,7 +124,7 @@ fn required_openings(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<F
 /// from a release that opened the ports for clients and chunkservers to everybody.
 fn previous_openings(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<FirewallOpening> {
     let Some(rules) = installed_rules(facts) else {
-        let was_public = [Service::Clients, Service::Chunkservers, Service::Chunks];
+        let was_public = [PortService::Clients, PortService::Chunkservers, PortService::Chunks];
         return needed_ports(cluster, node, facts)
             .iter()
             .filter(|port| was_public.contains(&port.service))

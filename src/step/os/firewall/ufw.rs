@@ -1,6 +1,6 @@
 //! Reads and changes the rules of ufw.
 
-use super::matching::{AllowRule, RuleChanges, Traffic, parse_port_list};
+use super::matching::{AcceptedTraffic, AllowRule, RuleChanges, parse_port_list};
 use super::opening::{FirewallNeeds, FirewallOpening};
 use crate::step::HostAction;
 
@@ -52,8 +52,8 @@ fn parse_ufw_rule(needs: &FirewallNeeds, to: &str, from: &str) -> Vec<AllowRule>
     // A source such as `10.0.0.0/24/tcp` allows all TCP traffic from that network.
     let tcp_source = from.strip_suffix("/tcp");
     let traffic = match to {
-        "Anywhere" if tcp_source.is_some() => vec![Traffic::Tcp(0..=u16::MAX)],
-        "Anywhere" => vec![Traffic::All],
+        "Anywhere" if tcp_source.is_some() => vec![AcceptedTraffic::Tcp(0..=u16::MAX)],
+        "Anywhere" => vec![AcceptedTraffic::All],
         _ if to.contains('/') => to.strip_suffix("/tcp").map(parse_port_list).unwrap_or_default(),
         _ => parse_port_list(to),
     };
