@@ -386,6 +386,9 @@ pub const GROUPS: &[ScenarioGroup] = &[
     )
     .variant("b4481836")
     .timed(),
+    ScenarioGroup::new("firewalls", SMALL, &[released::firewalls::SCENARIOS])
+        .variant("b4481836")
+        .requires(KERNEL_ENV_VAR),
     ScenarioGroup::new("memory-commit-from-4152c970", SMALL, &[released::MEMORY_COMMIT_SCENARIOS])
         .variant("4152c970")
         .timed(),

@@ -45,6 +45,8 @@ const PACKAGE_SETS: &[&str] = &[
 ];
 /// The set for pairs that are built by hand in order to adopt them. Only the default release has it.
 const FAILOVER_MANAGERS: &str = "pacemaker pacemaker-cli-utils corosync heartbeat resource-agents";
+/// The set for servers with a firewall. Only the default release has it.
+const FIREWALLS: &str = "ufw firewalld nftables";
 
 /// The directory of a cache entry that the package server serves. It holds `debian/dists/…`,
 /// `debian/pool/…` and the public key.
@@ -61,7 +63,7 @@ pub fn ensure_repository(
 ) -> Result<PathBuf> {
     let mut sets = PACKAGE_SETS.join("\n").replace("WEB", suite.web_interface_packages());
     if suite == DebianSuite::Bookworm {
-        sets = format!("{sets}\n{FAILOVER_MANAGERS}");
+        sets = format!("{sets}\n{FAILOVER_MANAGERS}\n{FIREWALLS}");
     }
 
     let installed =

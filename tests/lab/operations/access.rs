@@ -26,29 +26,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
     }),
     ("it_mounts_with_the_lines_that_export_add_prints", |w| {
-        let add = ["export", "add", OUTSIDER, "--mount", "/mnt/outside", "--yes"];
-        let run = w.mfsctl(&add, TIMEOUT_SECS).assert_exit(0);
-        let file = w.inventory_path().with_file_name(format!("secrets/export-{OUTSIDER}"));
-        let password = fs::read_to_string(file).unwrap();
-        assert!(!run.stdout.contains(password.trim()) && !run.stderr.contains(password.trim()));
-        assert!(!can_mount(w), "without the password");
-
-        let script = &run.stdout[run.stdout.find("(\n").unwrap()..];
-        let bound = script.replace("mfsmaster=", &format!("mfsbind={OUTSIDER},mfsmaster="));
-        let command = format!(
-            "{AS_OUTSIDER} setsid -w bash -s >/root/outsider.log 2>&1 || cat /root/outsider.log"
-        );
-        let input = format!("{bound}{password}");
-        assert_eq!(w.try_sh_with_input("cl", &command, input.as_bytes(), 120), (0, String::new()));
-
-        w.sh("cl", &format!("{AS_OUTSIDER} dd if=/etc/hostname of=/mnt/outside/hello conv=fsync"));
-        w.sh("cl", "cmp /etc/hostname /mnt/mfs/hello");
-        w.mfsctl(&["export", "list"], 120)
-            .assert_exit(0)
-            .assert_output(&[&format!("{OUTSIDER}: /mnt/outside"), "cl: /mnt/mfs"]);
-
-        w.mfsctl(&add, TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
+        mount_after_export_add(w);
     }),
     ("an_outdated_inventory_locks_nobody_out", |w| {
         let provision = ["provision", "--yes", "--accept", "narrower-exports"];
@@ -83,6 +61,33 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),
 ];
+
+/// Admits the outsider, mounts with the lines that `export add` prints, and writes a file.
+pub fn mount_after_export_add(w: &LabWorld) {
+    let add = ["export", "add", OUTSIDER, "--mount", "/mnt/outside", "--yes"];
+    let run = w.mfsctl(&add, TIMEOUT_SECS).assert_exit(0);
+    let file = w.inventory_path().with_file_name(format!("secrets/export-{OUTSIDER}"));
+    let password = fs::read_to_string(file).unwrap();
+    assert!(!run.stdout.contains(password.trim()) && !run.stderr.contains(password.trim()));
+    assert!(!can_mount(w), "without the password");
+
+    let script = &run.stdout[run.stdout.find("(\n").unwrap()..];
+    let bound = script.replace("mfsmaster=", &format!("mfsbind={OUTSIDER},mfsmaster="));
+    let command = format!(
+        "{AS_OUTSIDER} setsid -w bash -s >/root/outsider.log 2>&1 || cat /root/outsider.log"
+    );
+    let input = format!("{bound}{password}");
+    assert_eq!(w.try_sh_with_input("cl", &command, input.as_bytes(), 120), (0, String::new()));
+
+    w.sh("cl", &format!("{AS_OUTSIDER} dd if=/etc/hostname of=/mnt/outside/hello conv=fsync"));
+    w.sh("cl", "cmp /etc/hostname /mnt/mfs/hello");
+    w.mfsctl(&["export", "list"], 120)
+        .assert_exit(0)
+        .assert_output(&[&format!("{OUTSIDER}: /mnt/outside"), "cl: /mnt/mfs"]);
+
+    w.mfsctl(&add, TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
+}
 
 /// Gives the client the address [`OUTSIDER`], and a mount namespace that mfsctl does not see.
 pub fn create_outsider(w: &LabWorld) {

@@ -1,7 +1,5 @@
 //! Tests that the cluster's ports are closed to a machine outside the inventory. That machine is the
 //! lab's bridge, which is also the control node.
-//!
-//! The lab's kernel has no packet filter for IP, so ufw, firewalld and nftables cannot run here.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -63,20 +61,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
     }),
     ("the_ports_stay_closed_during_a_failover_and_a_boot", |w| {
-        let active = active_master(w);
-        let standby = if active == "m1" { "m2" } else { "m1" };
-
-        let opened = scan_during(w, || {
-            w.lab().cut_power(&active).unwrap();
-            w.wait_until(standby, "mountpoint -q /data/drbd && mfs-ha wait-serving 5", 180);
-            w.lab().boot(&active).unwrap();
-            w.wait_until(standby, "drbdadm dstate all | grep -qx UpToDate/UpToDate", 180);
-
-            w.lab().reboot("cs").unwrap();
-            w.wait_until("cs", "ss -Hltn 'sport = :9422' | grep -q .", 120);
-            w.wait_until("cl", "echo data | dd of=/mnt/mfs/after-the-boots conv=fsync", 120);
-        });
-        assert_eq!(opened, BTreeSet::new());
+        assert_closed_during_failover_and_boot(w);
     }),
     ("flushed_policies_are_reported_and_loaded_again", |w| {
         w.sh("cs", "ip xfrm policy flush");
@@ -109,6 +94,24 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
+/// Cuts the power of the active master, boots it and the chunkserver, and scans all ports meanwhile.
+pub fn assert_closed_during_failover_and_boot(w: &LabWorld) {
+    let active = active_master(w);
+    let standby = if active == "m1" { "m2" } else { "m1" };
+
+    let opened = scan_during(w, || {
+        w.lab().cut_power(&active).unwrap();
+        w.wait_until(standby, "mountpoint -q /data/drbd && mfs-ha wait-serving 5", 180);
+        w.lab().boot(&active).unwrap();
+        w.wait_until(standby, "drbdadm dstate all | grep -qx UpToDate/UpToDate", 180);
+
+        w.lab().reboot("cs").unwrap();
+        w.wait_until("cs", "ss -Hltn 'sport = :9422' | grep -q .", 120);
+        w.wait_until("cl", "echo data | dd of=/mnt/mfs/after-the-boots conv=fsync", 120);
+    });
+    assert_eq!(opened, BTreeSet::new());
+}
+
 /// Returns every port of the cluster, at each address of its node.
 fn all_ports(w: &LabWorld) -> Vec<SocketAddr> {
     let cluster = w.load_cluster();
@@ -122,7 +125,8 @@ fn all_ports(w: &LabWorld) -> Vec<SocketAddr> {
     targets.into_iter().collect()
 }
 
-fn open_ports(w: &LabWorld) -> BTreeSet<String> {
+/// Returns the ports that a machine outside the inventory reaches.
+pub fn open_ports(w: &LabWorld) -> BTreeSet<String> {
     scan(&w.lab().namespace_path(), &all_ports(w), CONNECT_TIMEOUT)
 }
 

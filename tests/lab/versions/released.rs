@@ -2,6 +2,7 @@
 //! mfsctl takes it over while a client writes. The group's variant is the commit of that release.
 
 pub mod durable_writes;
+pub mod firewalls;
 pub mod running_services;
 
 use std::path::{Path, PathBuf};

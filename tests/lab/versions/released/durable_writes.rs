@@ -55,7 +55,7 @@ fn assert_status_warns(w: &mut LabWorld) {
 }
 
 /// Lets a machine outside the inventory write, and follows the advice of `provision` to admit it.
-fn admit_outside_client(w: &mut LabWorld) {
+pub(super) fn admit_outside_client(w: &mut LabWorld) {
     access::create_outsider(w);
     assert!(access::can_mount(w));
     access::start_writing(w);
