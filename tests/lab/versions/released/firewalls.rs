@@ -21,7 +21,10 @@ const UFW: StrictFirewall = StrictFirewall {
     reload: "ufw reload",
 };
 const FIREWALLD: StrictFirewall = StrictFirewall {
-    install: "apt-get install -y firewalld && systemctl start firewalld && firewall-cmd --state",
+    // The lab's kernel cannot look up IPv6 routes for nftables.
+    install: "apt-get install -y firewalld && \
+              sed -i 's/^IPv6_rpfilter=.*/IPv6_rpfilter=no/' /etc/firewalld/firewalld.conf && \
+              systemctl restart firewalld && firewall-cmd --state",
     reload: "firewall-cmd --reload",
 };
 const NFTABLES: StrictFirewall = StrictFirewall {
@@ -44,6 +47,7 @@ const SERVERS: [(&str, StrictFirewall); 3] = [("m1", UFW), ("m2", FIREWALLD), ("
 pub const SCENARIOS: &[LabScenario] = &[
     ("earlier_release_opens_the_firewalls_to_everybody", |w| {
         w.boot_lab();
+        w.use_distribution_repository();
         for (node, firewall) in &SERVERS {
             install(w, node, firewall);
         }
