@@ -37,3 +37,26 @@ fn rust_is_installed_whatever_the_language() {
     let done = fs::read_to_string(dir.path().join("done")).unwrap();
     assert_eq!(done, "apt-get -q -y install rustup\nrustup default stable\n");
 }
+
+/// sudo-rs keeps only the variables that `--preserve-env=` names.
+#[test]
+fn a_script_keeps_its_environment_under_sudo_rs() {
+    let dir = tempfile::tempdir().unwrap();
+    let sudo = dir.path().join("sudo");
+    let script = r#"#!/bin/sh
+case $1 in --preserve-env=*,LAB,* | --preserve-env=LAB,* | --preserve-env=*,LAB) kept=$LAB ;; esac
+shift
+exec env -i "LAB=${kept-}" HOME=/root "$@"
+"#;
+    fs::write(&sudo, script).unwrap();
+    test_executable::make_executable(&sudo);
+
+    let output = Command::new("scripts/as-root")
+        .args(["sh", "-c", "echo \"$LAB $HOME\""])
+        .env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()))
+        .envs([("LAB", "a,b"), ("HOME", "/home/user")])
+        .output()
+        .unwrap();
+
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "a,b /home/user\n");
+}

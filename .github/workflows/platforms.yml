@@ -46,7 +46,7 @@ jobs:
     env:
       IMAGE: ${{ matrix.image }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install QEMU
@@ -74,7 +74,7 @@ jobs:
       - name: Show the report
         if: ${{ !cancelled() }}
         run: cat "$RUNNER_TEMP/results/test/report.md" >>"$GITHUB_STEP_SUMMARY"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: ${{ failure() }}
         with:
           name: logs-${{ matrix.system }}

@@ -114,7 +114,7 @@ supersede() {
 	done
 
 	for directory; do link_programs "$directory"; done
-	for name in master metalogger chunkserver cgiserv; do retire_unit_files "moosefs-$name.service"; done
+	for name in master metalogger chunkserver cgiserv gui; do retire_unit_files "moosefs-$name.service"; done
 	sync
 	systemctl daemon-reload
 }

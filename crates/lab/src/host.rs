@@ -7,6 +7,7 @@ use rustix::fs::StatVfsMountFlags;
 
 use super::error::{LabError, Result};
 use super::spec::LabSpec;
+use crate::debian::KEYRING;
 
 /// The programs that the lab needs, each with the Debian package that provides it.
 const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
@@ -28,10 +29,8 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
 ];
 
 /// The files that the lab needs, each with the Debian package that provides it.
-const REQUIRED_FILES: &[(&str, &str)] = &[
-    ("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"),
-    ("/dev/net/tun", "kmod"),
-];
+const REQUIRED_FILES: &[(&str, &str)] =
+    &[(KEYRING, "debian-archive-keyring"), ("/dev/net/tun", "kmod")];
 
 /// The directory in which User-Mode Linux keeps the machines' memory, unless the environment names
 /// another. It can hold half of the host's memory.
@@ -67,7 +66,23 @@ pub fn check_host() -> Result<()> {
     let programs = REQUIRED_PROGRAMS.iter().filter(|(program, _)| which::which(program).is_err());
     fail_if_any_missing(
         programs.chain(REQUIRED_FILES.iter().filter(|(file, _)| !Path::new(file).exists())),
-    )
+    )?;
+    check_keyring(&fs::read(KEYRING).map_err(LabError::io(Path::new(KEYRING)))?)
+}
+
+/// Checks that the content of Debian's keyring has the key that signs Debian 12. That of Ubuntu
+/// 22.04 is older.
+fn check_keyring(keyring: &[u8]) -> Result<()> {
+    if String::from_utf8_lossy(keyring).contains("(12/bookworm)") {
+        return Ok(());
+    }
+    Err(LabError::UnsupportedHost {
+        reason: format!("{KEYRING} is too old to verify Debian 12"),
+        hint:
+            "download the package from https://packages.debian.org/stable/debian-archive-keyring, \
+               and install it with `dpkg -i`"
+                .to_owned(),
+    })
 }
 
 /// Raises the host's `vm.max_map_count` so that large programs can run in the machines. Returns a
@@ -211,5 +226,11 @@ mod tests {
         };
         assert_eq!(missing, ["patchelf", "ssh", "ssh-keygen", "/dev/net/tun"]);
         assert_eq!(packages, ["kmod", "openssh-client", "patchelf"]);
+    }
+
+    #[test]
+    fn a_keyring_from_before_debian_12_is_refused() {
+        assert!(check_keyring(b"\x99Debian Archive Automatic Signing Key (11/bullseye)").is_err());
+        assert!(check_keyring(b"\x99Debian Archive Automatic Signing Key (12/bookworm)").is_ok());
     }
 }

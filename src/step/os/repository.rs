@@ -359,14 +359,16 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     }
 
     #[test]
-    fn enterprise_linux_10_gets_the_newer_elrepo_key() {
+    fn enterprise_linux_8_and_later_get_the_newer_elrepo_key() {
         // The beginning of the older key, up to its creation time.
         let first = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\n\
                      mAUESb7/pA==\n\
                      -----END PGP PUBLIC KEY BLOCK-----\n";
-        for (system, key, stays) in
-            [("9.8", "RPM-GPG-KEY-elrepo.org", true), ("10.2", "RPM-GPG-KEY-v2-elrepo.org", false)]
-        {
+        for (system, key, stays) in [
+            ("7.9", "RPM-GPG-KEY-elrepo.org", true),
+            ("9.8", "RPM-GPG-KEY-v2-elrepo.org", false),
+            ("10.2", "RPM-GPG-KEY-v2-elrepo.org", false),
+        ] {
             let mut world = fixture_with_source(MooseFsSource::Distribution, Some(system));
             let fetched = format!("- fetch the signing key from https://www.elrepo.org/{key} to ");
             let plan = render_outcome(&world.plan("node1", plan_repository));
@@ -375,6 +377,26 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             let plan = render_outcome(&world.plan("node1", plan_repository));
             assert_eq!(plan.starts_with(&fetched), !stays, "{plan}");
         }
+    }
+
+    #[test]
+    fn elrepo_is_refused_on_other_processors() {
+        let mut world = fixture_with_source(MooseFsSource::Distribution, Some("9.8"));
+        world.facts_mut("node1").node_program.architecture = "aarch64".to_owned();
+
+        let plan = render_outcome(&world.plan("node1", plan_repository));
+
+        assert!(plan.contains("ELRepo has no DRBD for") && plan.contains("aarch64"), "{plan}");
+    }
+
+    #[test]
+    fn enterprise_linux_10_has_the_official_repository_of_moosefs_4() {
+        let mut world = fixture_with_source(MooseFsSource::Official, Some("10.2"));
+        world.cluster.moosefs.version = VersionLine::V4;
+
+        let plan = render_outcome(&world.plan("node3", plan_repository));
+
+        assert!(plan.contains("MooseFS-4-el10.repo"), "{plan}");
     }
 
     #[test]

@@ -29,7 +29,8 @@ for directory in /var/lib/mfs /var/lib/mfsctl /var/backups/mfs /mnt /data /srv /
   /var/lib/mysql /var/lib/postgresql /var/lib/pgsql /var/lib/docker/volumes /var/lib/libvirt/images; do
   [ -d "$directory" ] || continue
   file=$(find -H "$directory" -name '.*' -prune -o -type f -size +0c \
-    ! -name metadata.mfs.empty ! -path /var/lib/docker/volumes/metadata.db -print -quit)
+    ! -name metadata.mfs.empty ! -path /var/lib/docker/volumes/metadata.db \
+    ! \( -name metadata.mfs -size 8c -exec grep -qx 'MFSM NEW' {} \; \) -print -quit)
   [ -z "$file" ] || echo "data $directory has files"
 done
 

@@ -7,10 +7,11 @@ use crate::step::config::file::ManagedFile;
 use crate::step::{HostAction, StepView};
 
 const KEY_PATTERN: &str = "BEGIN PGP PUBLIC KEY BLOCK";
-pub(super) const OFFICIAL_ELREPO_KEY: &str = "https://www.elrepo.org/RPM-GPG-KEY-elrepo.org";
-/// The key that signs ELRepo's packages for Enterprise Linux 10. The rpm of that release refuses to
-/// import the older key, which is 1024-bit DSA.
-pub(super) const OFFICIAL_ELREPO_KEY_10: &str = "https://www.elrepo.org/RPM-GPG-KEY-v2-elrepo.org";
+/// The key that signs ELRepo's packages for Enterprise Linux 7.
+pub(super) const OFFICIAL_ELREPO_KEY_V1: &str = "https://www.elrepo.org/RPM-GPG-KEY-elrepo.org";
+/// The key for all later releases. The rpm of Enterprise Linux 10 refuses to import the older key,
+/// which is 1024-bit DSA.
+pub(super) const OFFICIAL_ELREPO_KEY_V2: &str = "https://www.elrepo.org/RPM-GPG-KEY-v2-elrepo.org";
 /// Creation time of that older key. A master may still have it, from an earlier mfsctl or an
 /// earlier release of the system.
 const OLD_ELREPO_KEY_CREATED: u32 = 0x49be_ffa4;
@@ -63,7 +64,7 @@ pub(super) fn download_key_if_missing(
     url: &str,
 ) -> Option<HostAction> {
     let is_refused =
-        |created: u32| url == OFFICIAL_ELREPO_KEY_10 && created == OLD_ELREPO_KEY_CREATED;
+        |created: u32| url == OFFICIAL_ELREPO_KEY_V2 && created == OLD_ELREPO_KEY_CREATED;
     let has_usable_key = view
         .facts
         .files

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::keys::{
-    OFFICIAL_ELREPO_KEY, OFFICIAL_ELREPO_KEY_10, download_and_import_key, import_key_actions,
+    OFFICIAL_ELREPO_KEY_V1, OFFICIAL_ELREPO_KEY_V2, download_and_import_key, import_key_actions,
     key_import_marker, mirror_key_file,
 };
 use super::{
@@ -164,7 +164,9 @@ fn official_rpm_server(
 ) -> Result<(&'static str, &'static str), StepRefusal> {
     match (line, os.major()) {
         (VersionLine::V2, 6 | 7) | (VersionLine::V3, 6) => Ok(("http", "ppa.moosefs.com")),
-        (VersionLine::V3 | VersionLine::V4, 7..=9) => Ok(("https", "repository.moosefs.com")),
+        (VersionLine::V3, 7..=9) | (VersionLine::V4, 7..=10) => {
+            Ok(("https", "repository.moosefs.com"))
+        }
         _ => Err(no_official_repository_refusal(os, line)),
     }
 }
@@ -194,14 +196,18 @@ fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostActi
     }
 
     let major = view.facts.system.os.major();
-    if !ENTERPRISE_LINUX_RELEASES.contains(&major) {
+    let architecture = &view.facts.node_program.architecture;
+    if !ENTERPRISE_LINUX_RELEASES.contains(&major) || architecture != "x86_64" {
         return Err(StepRefusal {
-            found: format!("ELRepo has no DRBD for {}", view.facts.system.os.pretty),
+            found: format!(
+                "ELRepo has no DRBD for {} on {architecture}",
+                view.facts.system.os.pretty
+            ),
             fix: "install DRBD there yourself, and set `repositories.elrepo: false`".to_owned(),
         });
     }
 
-    let key = if major >= 10 { OFFICIAL_ELREPO_KEY_10 } else { OFFICIAL_ELREPO_KEY };
+    let key = if major >= 8 { OFFICIAL_ELREPO_KEY_V2 } else { OFFICIAL_ELREPO_KEY_V1 };
     let mut actions = download_and_import_key(view, ELREPO_KEY, key);
     if view
         .facts
