@@ -168,15 +168,15 @@ impl DrbdConnectionState {
     }
 
     /// Combines this connection state of DRBD 9 and a volume's replication state into the single
-    /// state that 8.4 would report. Returns `None` if the nodes have completed their handshake but
-    /// the volumes have not, for which 8.4 has no state.
-    pub fn with_replication(self, replication: Option<&str>) -> Option<Self> {
+    /// state that 8.4 would report. No write is replicated until the volumes have completed their
+    /// handshake too.
+    pub fn with_replication(self, replication: Option<&str>) -> Self {
         match (self, replication) {
-            (state, _) if state.is_drbd9_connecting() => Some(Self::WFConnection),
-            (Self::Connected, Some("Established")) => Some(Self::Connected),
-            (Self::Connected, None | Some("Off")) => None,
-            (Self::Connected, Some(replication)) => Some(Self::from_drbd_name(replication)),
-            (other, _) => Some(other),
+            (state, _) if state.is_drbd9_connecting() => Self::WFConnection,
+            (Self::Connected, Some("Established")) => Self::Connected,
+            (Self::Connected, None | Some("Off")) => Self::WFReportParams,
+            (Self::Connected, Some(replication)) => Self::from_drbd_name(replication),
+            (other, _) => other,
         }
     }
 }

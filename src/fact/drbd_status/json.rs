@@ -158,10 +158,8 @@ fn volume_status(resource: &JsonResource, device: &JsonDevice) -> DrbdResource {
 fn peer_status(connection: &JsonConnection, peer: Option<&JsonPeerDevice>) -> DrbdPeer {
     DrbdPeer {
         name: connection.name.clone(),
-        // No write is replicated until the volumes have completed their handshake too.
         connection: DrbdConnectionState::from_drbd_name(&connection.state)
-            .with_replication(peer.and_then(|p| p.replication_state.as_deref()))
-            .unwrap_or(DrbdConnectionState::WFReportParams),
+            .with_replication(peer.and_then(|p| p.replication_state.as_deref())),
         role: connection
             .role
             .as_deref()

@@ -207,8 +207,7 @@ pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
     }
 
     // Operators and mfsctl expect the terms of DRBD 8.
-    state.connection =
-        state.connection.with_replication(replication).unwrap_or(DrbdConnectionState::Connected);
+    state.connection = state.connection.with_replication(replication);
     state
 }
 
@@ -324,5 +323,13 @@ mod tests {
                 ["Secondary", "Unknown", "DUnknown"]
             );
         }
+    }
+
+    #[test]
+    fn a_connection_does_not_count_before_the_volumes_replicate() {
+        let state = DrbdConnectionState::Connected.with_replication(Some("Off"));
+
+        assert_eq!(state, DrbdConnectionState::WFReportParams);
+        assert!(!state.is_connected());
     }
 }

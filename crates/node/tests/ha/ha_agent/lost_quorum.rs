@@ -21,7 +21,8 @@ set -- $(sed -n 's|WFConnection|Connecting|; s|[:/]| |g; s|^ 0  cs ||p' "$PROC/d
 echo "exists resource name:mfs role:$3"
 echo "exists connection name:mfs conn-name:node2 connection:$1 role:$4"
 echo "exists device name:mfs disk:$6"
-echo "exists peer-device name:mfs conn-name:node2 replication:Off peer-disk:$7""#;
+[ "$1" = Connected ] && replication=Established || replication=Off
+echo "exists peer-device name:mfs conn-name:node2 replication:$replication peer-disk:$7""#;
 
 /// Returns three witnesses, a healthy active master with additional `settings`, and its HA agent.
 /// A forced demotion pauses at the `Failed` disk until [`complete_detach`] is called.
