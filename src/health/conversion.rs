@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use moosefs::config::read_setting;
 use moosefs::protocol::MasterReport;
 use serde::Serialize;
 
@@ -15,7 +16,6 @@ use crate::fact::conversion::{
 use crate::fact::release;
 use crate::inventory::layout::high_availability::{HA_CONF, KEEPALIVED_CONF};
 use crate::inventory::model::{Cluster, Node};
-use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::{ClusterState, StepRefusal, facts_of, survey_failure_reason};
 use moosefs::protocol::ChunkserverInfo;
 

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use moosefs::config::read_setting;
 use serde::Serialize;
 
 use crate::fact::HostFacts;
@@ -24,7 +25,6 @@ use crate::step::lifecycle::doctor::{
     running_but_disabled_units, units_needing_daemon_reload, world_readable_secret_files,
 };
 use crate::step::moosefs::chunk_disk::{parse_hdd_line_path, unmounted_disks};
-use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::node_program;
 
 /// The state of a node's own files, units and packages. Lists are empty and options are `None` if

@@ -4,6 +4,7 @@
 //! [`metadata::MetadataDirectory`] for metadata files and changelogs, and
 //! [`release::can_take_over_from`] for the compatibility between releases.
 
+pub mod config;
 pub mod metadata;
 pub mod password;
 pub mod protocol;

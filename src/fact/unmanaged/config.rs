@@ -8,6 +8,7 @@ mod mounts;
 use std::collections::BTreeMap;
 
 pub use exports::{parse_exports_config, parse_topology_config};
+use moosefs::config::SettingLine;
 pub use mounts::{
     DiscoveredMount, merge_mount_config, parse_fstab_mounts, parse_mfsmount_args,
     parse_rc_local_mounts,
@@ -69,20 +70,11 @@ pub fn parse_daemon_settings(text: &str) -> (Vec<(String, String)>, Vec<Unparsed
     (settings, unparsed)
 }
 
-/// Splits a line into its key and value. Returns `None` for a line that the daemon ignores: its
-/// value ends at a tab or at a character that is not ASCII, and only a comment may follow.
+/// Splits a line into its key and the value that its author meant, which has no comment. Returns
+/// `None` for a line that the daemon ignores.
 fn parse_setting_line(line: &str) -> Option<(&str, &str)> {
-    let (key, rest) = line.split_once('=')?;
-    let key = key.trim_matches([' ', '\t']);
-    let rest = rest.trim_start_matches([' ', '\t']);
-    let end = rest.find(|c: char| !(' '..='~').contains(&c)).unwrap_or(rest.len());
-    let (value, remainder) = rest.split_at(end);
-
-    let remainder = remainder.trim_start_matches([' ', '\t']);
-    let is_valid = !key.is_empty()
-        && key.chars().all(|c| c.is_ascii_graphic())
-        && (remainder.is_empty() || remainder.starts_with(['#', '\r']));
-    is_valid.then(|| (key, if key == "AUTH_CODE" { value.trim() } else { strip_comment(value) }))
+    let SettingLine { key, text } = SettingLine::parse(line)?;
+    Some((key, if key == "AUTH_CODE" { text } else { strip_comment(text) }))
 }
 
 /// Returns the keys whose last line has no value. The daemon reads that as 0 or as an empty string,
@@ -95,14 +87,9 @@ pub fn keys_without_value(text: &str) -> Vec<&str> {
 
 /// Returns the keys whose last value includes a comment, because no tab precedes that.
 pub fn keys_with_comment(text: &str) -> Vec<&str> {
-    let has_comment = |line: &str| {
-        let value = line.split_once('=').unwrap_or_default().1.trim_start_matches([' ', '\t']);
-        value.split('\t').next().unwrap_or_default().contains('#')
-    };
-    let lines = text.lines().filter(|line| !strip_comment(line).is_empty());
-    let keys = lines.filter_map(|line| Some((parse_setting_line(line)?.0, has_comment(line))));
-    let last_lines = BTreeMap::from_iter(keys).into_iter();
-    last_lines.filter_map(|(key, has_comment)| has_comment.then_some(key)).collect()
+    let lines = text.lines().filter_map(SettingLine::parse);
+    let last_texts = BTreeMap::from_iter(lines.map(|line| (line.key, line.text)));
+    last_texts.into_iter().filter_map(|(key, text)| text.contains('#').then_some(key)).collect()
 }
 
 /// Returns the value of `key` among parsed daemon settings.

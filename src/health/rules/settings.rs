@@ -3,6 +3,8 @@
 
 use std::net::Ipv4Addr;
 
+use ::moosefs::config::read_setting;
+
 use super::super::catalogue::{ha_agent, moosefs, node, pair};
 use super::super::local::NodeLocalState;
 use super::super::node_view::standby_firewall_obstacle;
@@ -16,7 +18,6 @@ use crate::inventory::layout::storage::HOSTS;
 use crate::inventory::model::Node;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::step::lifecycle::doctor;
-use crate::step::moosefs::daemon_config::read_setting;
 
 /// Reports settings that differ from the inventory or are unsafe: secrets, changelog mode, exports,
 /// the master's name and address, alerts, and differences between the masters.

@@ -7,6 +7,7 @@ mod reformat;
 
 use std::time::Duration;
 
+use moosefs::config::read_setting;
 use moosefs::metadata::sha256_hex;
 use node_files::operations::{ADOPTION_DROP_IN, ADOPTION_MOVE_SCRIPT};
 
@@ -21,7 +22,7 @@ use crate::inventory::layout::storage::FSTAB;
 use crate::step::config::{fstab, managed_block};
 use crate::step::ha_agent::{installation, switchover};
 use crate::step::moosefs::daemon::script_command;
-use crate::step::moosefs::{client, daemon_config, master};
+use crate::step::moosefs::{client, master};
 use crate::step::os::package::install_action;
 use crate::step::os::repository::package_family;
 use crate::step::storage::drbd;
@@ -386,7 +387,7 @@ fn plan_fast_reconnect(view: &StepView) -> StepOutcome {
     let mut configs = existing_chunkserver_configs(view);
     configs.retain(|path| {
         let text = view.facts.files.content(path).unwrap_or_default();
-        daemon_config::read_setting(text, "MASTER_RECONNECTION_DELAY") != Some("1")
+        read_setting(text, "MASTER_RECONNECTION_DELAY") != Some("1")
     });
     if configs.is_empty() {
         return StepOutcome::Unchanged(

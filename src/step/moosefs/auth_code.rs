@@ -8,12 +8,13 @@
 //! in between locks nobody out. Each phase begins when the facts show that the previous one is
 //! complete, whichever run completed it.
 
+use moosefs::config::read_setting;
+
 use crate::fact::HostFacts;
 use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::layout::high_availability::{MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Node, NodeRole};
-use crate::step::moosefs::daemon_config;
 use crate::step::{StepRefusal, StepView, facts_of};
 
 /// Returns the markers that show that `server` has not yet read its changed configuration.
@@ -23,7 +24,7 @@ pub fn unread_config_markers(server: Chunkserver) -> [String; 3] {
 
 /// Returns the `AUTH_CODE` that the configuration file at `path` sets, if any.
 fn configured_auth_code<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
-    daemon_config::read_setting(facts.files.content(path)?, "AUTH_CODE")
+    read_setting(facts.files.content(path)?, "AUTH_CODE")
 }
 
 /// Returns the facts of the active master, or `None` if they are unknown or mfsmaster does not run

@@ -10,6 +10,7 @@
 
 mod dropped;
 
+use moosefs::config::read_setting;
 use remote::shell::shell_quote;
 
 use self::dropped::dropped_disk_guards;
@@ -21,7 +22,6 @@ use crate::inventory::model::{ChunkDisk, Node};
 use crate::step::config::fstab::{self, is_mounted_at_boot, is_same_mount_point};
 pub use crate::step::moosefs::chunk_mounts::parse_hdd_line_path;
 use crate::step::moosefs::daemon::{START_STOP_TIMEOUT, script_command};
-use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::moosefs::{auth_code, chunk_mounts, chunkserver, departure, identity, instances};
 use crate::step::storage::filesystem;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};

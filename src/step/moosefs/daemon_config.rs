@@ -1,6 +1,7 @@
 //! Renders the `.cfg` files of MooseFS's daemons, and decides whether a change needs a reload or a
 //! restart. The entry point is [`render_daemon_config`].
 
+use moosefs::config::read_setting;
 use serde_json::json;
 
 pub use crate::inventory::daemon::MooseFsDaemon;
@@ -62,13 +63,6 @@ fn builtin_default(daemon: MooseFsDaemon, key: &str) -> Option<&'static str> {
         "CSSERV_LISTEN_PORT" => Some("9422"),
         _ => None,
     }
-}
-
-/// Returns the value of `key` in the text of a daemon's configuration file. The last uncommented
-/// line counts.
-pub fn read_setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
-    let lines = text.lines().filter(|l| !l.trim_start().starts_with('#'));
-    lines.filter_map(|l| l.split_once('=')).rfind(|(k, _)| k.trim() == key).map(|(_, v)| v.trim())
 }
 
 /// Renders a daemon's `.cfg` file, with the marker that its change requires. The file lists

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use moosefs::config::read_setting;
 use node_files::PREVIOUS_SUFFIX;
 
 use remote::shell::shell_quote;
@@ -19,7 +20,6 @@ use crate::inventory::layout::moosefs::{self as moosefs_layout, LEAVING_FILE};
 use crate::inventory::model::{Node, NodeRole};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::moosefs::daemon::{self, script_command};
-use crate::step::moosefs::daemon_config;
 use crate::step::storage::filesystem::UNMOUNT_SCRIPT;
 use crate::step::{ClusterState, HostAction, StepDefinition, StepOutcome, StepView, facts_of};
 
@@ -345,7 +345,7 @@ fn plan_disable_daemons(view: &StepView) -> StepOutcome {
     // masters no longer use it.
     for path in view.node.chunkservers().map(|server| server.files().config()) {
         let text = view.facts.files.content(&path).unwrap_or_default();
-        if daemon_config::read_setting(text, "AUTH_CODE").is_some() {
+        if read_setting(text, "AUTH_CODE").is_some() {
             actions.push(HostAction::run(
                 format!("delete {path}, which has the AUTH_CODE"),
                 ["rm", "-f", "--", &path, &format!("{path}{PREVIOUS_SUFFIX}")],

@@ -1,6 +1,7 @@
 //! The steps that configure mfsmaster identically on both masters, and disable it at boot because
 //! only the HA agent may start it. The entry point is [`STEPS`].
 
+use moosefs::config::read_setting;
 use serde_json::json;
 
 use crate::fact::ha_agent::master_client_port;
@@ -136,11 +137,9 @@ fn find_data_path_mismatch<'a>(
     let volume = format!("{}/", cluster.mount_point);
     cluster.nodes_with_role(NodeRole::Master).find_map(|node| {
         let facts = facts_of(state, &node.name)?;
-        let configured = daemon_config::read_setting(
-            facts.files.content(moosefs_layout::MASTER_CFG)?,
-            "DATA_PATH",
-        )
-        .unwrap_or(moosefs_layout::DATA_DIR);
+        let configured =
+            read_setting(facts.files.content(moosefs_layout::MASTER_CFG)?, "DATA_PATH")
+                .unwrap_or(moosefs_layout::DATA_DIR);
         let configured = configured.trim_end_matches('/');
         let is_in_use =
             facts.moosefs.is_running("mfsmaster") || format!("{configured}/").starts_with(&volume);

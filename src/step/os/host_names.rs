@@ -6,6 +6,8 @@ mod master_names;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use moosefs::config::read_setting;
+
 use crate::fact::conversion::{find_old_master, list_mounts_to_follow};
 use crate::inventory::layout::high_availability::HA_CONF;
 use crate::inventory::layout::moosefs::METALOGGER_CFG;
@@ -14,7 +16,7 @@ use crate::inventory::model::{Node, NodeRole};
 use crate::inventory::rule;
 use crate::step::config::file::assigned_value;
 use crate::step::config::managed_block::{self, foreign_lines, replace_block};
-use crate::step::moosefs::daemon_config::{self, MooseFsDaemon};
+use crate::step::moosefs::daemon_config::MooseFsDaemon;
 use crate::step::moosefs::identity;
 use crate::step::{
     HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, non_master_with_vip,
@@ -296,7 +298,7 @@ fn old_vip_names_in_use<'a>(
     let paths = view.node.chunkservers().map(|server| server.files().config());
     let files =
         paths.chain([METALOGGER_CFG.to_owned()]).filter_map(|path| view.facts.files.content(&path));
-    let settings = files.filter_map(|text| daemon_config::read_setting(text, "MASTER_HOST"));
+    let settings = files.filter_map(|text| read_setting(text, "MASTER_HOST"));
 
     // While a reload is pending, the old name is no longer in the daemons' files, but `/etc/hosts`
     // still has it at the address of the current name.

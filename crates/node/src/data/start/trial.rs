@@ -22,6 +22,7 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use agent_status::{GroupCommitState, TrialOutcome};
+use moosefs::config::SettingLine;
 use node_files::ha;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -279,9 +280,7 @@ fn find_refused_setting(settings: &HaSettings, config_text: &str) -> Option<Stri
     let lines = Vec::from_iter(config_text.split_inclusive('\n'));
 
     for (index, line) in lines.iter().enumerate().rev() {
-        let Some((key, _)) = line.split_once('=').filter(|(key, _)| !key.contains('#')) else {
-            continue;
-        };
+        let Some(setting) = SettingLine::parse(line) else { continue };
         if uptime_ms() >= deadline {
             break;
         }
@@ -289,7 +288,7 @@ fn find_refused_setting(settings: &HaSettings, config_text: &str) -> Option<Stri
         let other_lines = [&lines[..index], &lines[index + 1..]].concat().concat();
         let (output, _) = start_with_config(settings, &other_lines).ok()?;
         if has_initialised(&output) {
-            return Some(key.trim().to_owned());
+            return Some(setting.key.to_owned());
         }
     }
     None
@@ -361,8 +360,7 @@ pub fn resolve_ipv4_address(name: &str) -> Option<String> {
 pub fn render_trial_config(settings: &HaSettings) -> String {
     let cfg = &settings.master_cfg;
     let is_overridden = |line: &&str| {
-        let key = line.split('=').next().unwrap_or_default().trim();
-        line.contains('=') && OVERRIDDEN_KEYS.contains(&key)
+        SettingLine::parse(line).is_some_and(|setting| OVERRIDDEN_KEYS.contains(&setting.key))
     };
     let text = String::from_utf8_lossy(&fs::read(cfg).unwrap_or_default()).into_owned();
     let mut lines: Vec<String> =

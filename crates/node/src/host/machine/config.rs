@@ -6,19 +6,15 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use moosefs::config::read_setting;
+
 use crate::host::subprocess::run_with_timeout;
 
 /// Returns the last value of `key` in a MooseFS configuration file, or `None` if it is unset or
-/// empty or the file cannot be read. Like MooseFS, it accepts indentation and Windows line endings.
+/// empty or the file cannot be read.
 pub fn read_config_value(file: &Path, key: &str) -> Option<String> {
     let text = String::from_utf8_lossy(&fs::read(file).ok()?).into_owned();
-    let values = text.lines().filter_map(|line| {
-        line.trim_start().strip_prefix(key)?.trim_start_matches([' ', '\t']).strip_prefix('=')
-    });
-    let last = values
-        .map(|value| value.split_whitespace().next().unwrap_or_default().to_owned())
-        .next_back();
-    last.filter(|value| !value.is_empty())
+    read_setting(&text, key).filter(|value| !value.is_empty()).map(str::to_owned)
 }
 
 /// Returns the uid, the gid and the home directory of the account as which mfsmaster runs according
