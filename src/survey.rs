@@ -11,12 +11,14 @@ use remote::{CommandRequest, RemoteError, Transport, shell};
 
 use crate::fact::conversion::ConversionPhase;
 use crate::fact::holder::{self, HoldersByMount, MountUse};
+use crate::fact::unmanaged::keepalived_includes::INCLUDABLE_FILES;
 use crate::fact::{
     FactError, HostFacts, ProbeOutputs, ShellProbe, block, chunk_commit, drbd, file, firewall,
     ha_agent, identity, inventory_copy, journal, maintenance, moosefs, mount, network,
     node_program, open_files, package, port_filter, scheduler, system, tenants, unit, witness,
 };
 use crate::inventory::layout;
+use crate::inventory::layout::high_availability::KEEPALIVED_CONF;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 
 /// The longest time that the survey of one host may take. A healthy host responds in well under a
@@ -67,7 +69,7 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
         .cloned()
         .collect();
     let mut probes = vec![
-        file::file_probe(&layout::managed_files(cluster, node)),
+        file::file_probe_adding(&layout::managed_files(cluster, node), &add_included_files(node)),
         unit::unit_probe(&layout::managed_units(cluster, node)),
         moosefs::moosefs_probe(cluster, node),
         system::system_probe(&if node.has_role(NodeRole::Master) {
@@ -256,6 +258,16 @@ pub fn run_probes(
         transport,
         &nonce,
         &CommandRequest::script(&frame::build_survey_script(probes, &nonce)).with_timeout(timeout),
+    )
+}
+
+/// Returns the shell line that adds to the file probe what a hand-built keepalived may include.
+fn add_included_files(node: &Node) -> String {
+    if !node.has_role(NodeRole::Master) {
+        return String::new();
+    }
+    format!(
+        "! grep -qs '^[[:space:]]*include' {KEEPALIVED_CONF} || set -- \"$@\" {INCLUDABLE_FILES}\n"
     )
 }
 

@@ -324,7 +324,7 @@ undo() {
 
 	# Wait four adverts, so that the serving master is elected before its peer's keepalived starts.
 	if is_mounted "$mount_point"; then
-		interval=$(sed -n 's/^[[:space:]]*advert_int[[:space:]]*\([0-9]*\).*/\1/p' /etc/keepalived/keepalived.conf | head -n 1)
+		interval=$(sed -n 's/^[[:space:]]*advert_int[[:space:]]*\([0-9]*\).*/\1/p' /etc/keepalived/keepalived.conf /etc/keepalived/*.conf /etc/keepalived/*/*.conf 2>/dev/null | head -n 1)
 		sleep $((${interval:-1} * 4 + 1))
 	fi
 	unmute

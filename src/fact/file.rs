@@ -65,8 +65,14 @@ impl FileFacts {
 
 /// Builds the probe that reads the attributes and content of these absolute paths.
 pub fn file_probe(paths: &[String]) -> ShellProbe {
+    file_probe_adding(paths, "")
+}
+
+/// Works like [`file_probe`]. The shell line `add_paths` can append more paths to `$@`.
+pub fn file_probe_adding(paths: &[String], add_paths: &str) -> ShellProbe {
     let script = format!(
         "{IS_LISTED_FUNCTION}set -- {}\n\
+         {add_paths}\
          stat -L -c '%F|%a|%U|%G|%s|%n' -- \"$@\" 2>/dev/null\n\
          for f do [ -e \"$f\" ] || [ -L \"$f\" ] || ! listed \"$f\" || printf \
          'unreadable|0|||0|%s\\n' \"$f\"; done\n\

@@ -10,6 +10,7 @@ pub mod config;
 mod discovery;
 pub mod draft;
 pub mod ha_config;
+pub mod keepalived_includes;
 pub mod manager;
 mod mount_params;
 pub mod mounts;
@@ -1073,7 +1074,7 @@ mod tests {
         let mut machines = runbook_cluster_with_file(5, "/etc/mfs/mfsmaster.cfg", settings);
         assert_eq!(
             remarks_of_severity(&draft_and_load(&machines).2, RemarkSeverity::Blocker),
-            ["node1: /data/drbd/exports has no exports"]
+            ["node1: /data/drbd/exports could not be read, so the exports are not known"]
         );
 
         put_file(&mut machines[5], "/data/drbd/exports", "* / ro,password=x\n");

@@ -15,6 +15,7 @@ use crate::fact::mount::MountFacts;
 use crate::fact::package::PackageFacts;
 use crate::fact::unit::UnitFactsByName;
 use crate::fact::unmanaged::ha_config::other_keepalived_duties;
+use crate::fact::unmanaged::keepalived_includes::read_keepalived_config;
 use crate::inventory::layout::high_availability::{KEEPALIVED_CONF, KEEPALIVED_UNIT};
 use crate::inventory::layout::moosefs::{self as moosefs_layout, master_port};
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -96,10 +97,10 @@ pub fn find_adoption_blockers(
     for node in cluster.masters() {
         let unmanaged_config = facts_of(state, &node.name)
             .filter(|facts| manager.is_none() && has_unmanaged_keepalived(facts))
-            .and_then(|facts| facts.files.content(KEEPALIVED_CONF));
+            .and_then(|facts| read_keepalived_config(&facts.files, KEEPALIVED_CONF));
         blockers.extend(
             unmanaged_config
-                .and_then(|text| check_keepalived_only_holds_vip(text, cluster.vip.address))
+                .and_then(|text| check_keepalived_only_holds_vip(&text, cluster.vip.address))
                 .map(|refusal| on_node(node, refusal)),
         );
     }

@@ -145,6 +145,9 @@ pub fn parse_discovery(output: &str) -> Result<MachineDiscovery, FactError> {
         mount_params::restore_arguments(&mut discovery.daemons[index].arguments, &lines);
     }
 
+    // mfsmaster forks helpers such as `mfsmaster (data writer)`, whose titles lack its options.
+    let is_helper = |daemon: &RunningDaemon| daemon.arguments.join(" ").starts_with("mfsmaster (");
+    discovery.daemons.retain(|daemon| !is_helper(daemon));
     discovery.daemons.sort_by_key(|d| d.pid);
     let name = |line: &str| {
         line.split_once(' ')
@@ -181,4 +184,19 @@ fn parse_process_header(header: &str) -> Option<RunningDaemon> {
         directory: directory.to_owned(),
         ..RunningDaemon::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_helper_of_a_master_does_not_hide_its_configuration_file() {
+        let output = "@7|mfsmaster||/data\n mfsmaster\n -c\n /usr/local/etc/mfs/mfsmaster.cfg\n\
+                      @8|mfsmaster||/data\n mfsmaster (data writer)\n \n---\n---\n";
+        let discovery = parse_discovery(output).unwrap();
+
+        let machine = crate::fact::unmanaged::UnmanagedMachine { discovery, ..Default::default() };
+        assert_eq!(machine.config_path("mfsmaster"), "/usr/local/etc/mfs/mfsmaster.cfg");
+    }
 }

@@ -52,7 +52,7 @@ done
 bounded 5 sh -c 'for f do
   [ ! -f "$f" ] || case $f:$(head -c 2 "$f") in *.sh:* | *:\#!) echo "$f" ;; esac
 done' sh $(grep -ahv '^[[:space:]]*[#!]' \
-  /etc/keepalived/*.conf /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
+  /etc/keepalived/*.conf /etc/keepalived/*/*.conf /etc/rc.local /etc/rc.d/rc.local /etc/crontab /etc/cron.*/* /var/spool/cron/* /var/spool/cron/crontabs/* \
   /etc/systemd/system/*.service 2>/dev/null | grep -aoE '/[A-Za-z0-9_./+-]+' | grep -vE '^/(usr/)?(s?bin|lib|lib64|libexec|share)/' | sort -u)
 echo ---
 # shellcheck disable=SC2086 # patterns

@@ -108,10 +108,8 @@ pub fn draft_inventory(
     let shared = setup
         .as_ref()
         .map_or_else(|| roles::keepalived_addresses(masters), manager::ManagerSetup::addresses);
-    let vip = roles::find_virtual_ip(machines, masters, &shared).ok_or(
-        "neither keepalived, Pacemaker, Heartbeat nor UCARP has a virtual IP on the masters: \
-         mfsctl does not know which address clients connect to",
-    )?;
+    let vip = roles::find_virtual_ip(machines, masters, &shared)
+        .ok_or_else(|| roles::describe_missing_virtual_ip(active))?;
     let prefix = address_in_vip_network(active, vip).map(|own| own.prefix);
     let prefix = prefix.ok_or_else(|| {
         format!("{} has no address in the network of the virtual IP {vip}", active.name())

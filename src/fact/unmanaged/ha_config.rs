@@ -425,7 +425,7 @@ pub fn parse_vrrp_instances(text: &str) -> Vec<VrrpInstance> {
 }
 
 /// Describes everything that a keepalived configuration does besides holding `vip`: other
-/// addresses, routes, instances and virtual servers. Included files are not read, so each `include` is
+/// addresses, routes, instances and virtual servers. An `include` that has not been expanded is
 /// listed too.
 pub fn other_keepalived_duties(text: &str, vip: Ipv4Addr) -> Vec<String> {
     const DUTIES: [&str; 8] = [

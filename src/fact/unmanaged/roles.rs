@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use super::UnmanagedMachine;
 use super::config;
 use super::ha_config::{self, DrbdResourceConfig, VrrpInstance};
+use super::keepalived_includes::{read_keepalived_config, unread_includes};
 use super::mounts::boot_time_mounts;
 use super::remark::{AdoptionRemarks, RemarkSeverity};
 use crate::fact::hosts::DEFAULT_MASTER_HOST;
@@ -23,13 +24,15 @@ pub struct UnmanagedMasterPair<'a> {
     pub standby: &'a UnmanagedMachine,
     pub resource: DrbdResourceConfig,
     pub device: String,
-    /// The volume group and logical volume that back the DRBD device.
+    /// The volume group and logical volume that back the DRBD device on the active master.
     pub volume: (String, String),
+    /// The same on the standby.
+    pub standby_volume: (String, String),
 }
 
 /// Finds the active master by its running mfsmaster, and the standby through DRBD's configuration.
 /// Fails with advice for the operator unless there are exactly two masters with internal DRBD
-/// metadata on logical volumes of the same name.
+/// metadata on logical volumes.
 pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMasterPair<'_>, String> {
     let active = find_active_master(machines)?;
     let resource = find_drbd_resource(active)?;
@@ -49,8 +52,8 @@ pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMaster
         .clone()
         .ok_or_else(|| format!("the DRBD resource {} names no device", resource.name))?;
 
-    let volume = find_backing_volume(&resource, active, standby)?;
-    Ok(UnmanagedMasterPair { active, standby, resource, device, volume })
+    let [volume, standby_volume] = find_backing_volumes(&resource, active, standby)?;
+    Ok(UnmanagedMasterPair { active, standby, resource, device, volume, standby_volume })
 }
 
 /// Returns the machine on which mfsmaster runs. Fails unless there is exactly one.
@@ -123,13 +126,13 @@ pub fn find_drbd_resource(active: &UnmanagedMachine) -> Result<DrbdResourceConfi
     Ok(resource.clone())
 }
 
-/// Returns the volume group and logical volume under `resource`. Fails unless they have the same
-/// names on both masters and hold the DRBD metadata too.
-fn find_backing_volume(
+/// Returns the volume group and logical volume under `resource` on each master. Fails unless they
+/// hold the DRBD metadata too.
+fn find_backing_volumes(
     resource: &DrbdResourceConfig,
     active: &UnmanagedMachine,
     standby: &UnmanagedMachine,
-) -> Result<(String, String), String> {
+) -> Result<[(String, String); 2], String> {
     if let Some(meta_disk) = resource
         .hosts
         .iter()
@@ -151,20 +154,17 @@ fn find_backing_volume(
             .and_then(|h| h.disk.as_deref())
             .unwrap_or_default()
     };
-    let volumes = [active, standby].map(|m| ha_config::parse_lv_path(backing_disk(m.name())));
-
-    match volumes {
-        [Some(one), Some(two)] if one == two => Ok(one),
-        [Some(one), Some(two)] => Err(format!(
-            "the volumes under DRBD have different names ({}/{} and {}/{}): rename one with \
-             lvrename",
-            one.0, one.1, two.0, two.1
-        )),
-        _ => Err(format!(
-            "DRBD uses {} directly: mfsctl needs a logical volume (LVM) as the backing device",
-            backing_disk(active.name())
-        )),
-    }
+    let [on_active, on_standby] = [active, standby].map(|machine| {
+        let disk = backing_disk(machine.name());
+        ha_config::parse_lv_path(disk).ok_or_else(|| {
+            format!(
+                "DRBD uses {disk} directly on {}: mfsctl needs a logical volume (LVM) as the \
+                 backing device",
+                machine.name()
+            )
+        })
+    });
+    Ok([on_active?, on_standby?])
 }
 
 /// Returns the DRBD device that holds the directory of the machine's running mfsmaster, if any.
@@ -213,17 +213,17 @@ pub fn keepalived_config_path(machine: &UnmanagedMachine) -> &str {
     configured.or(running).unwrap_or(KEEPALIVED_CONF)
 }
 
-/// Returns keepalived's configuration, whatever its file is called, without samples and backup
+/// Returns keepalived's configuration with its includes, whatever its file is called, without samples and backup
 /// copies. A configuration written by mfsctl holds an otherwise unused election address, because
 /// the HA agent moves the virtual IP; that address is replaced by the virtual IP.
 pub fn keepalived_config_text(machine: &UnmanagedMachine) -> String {
-    let main = machine.file_text(keepalived_config_path(machine));
-    if !main.is_empty() {
+    let main = read_keepalived_config(&machine.files, keepalived_config_path(machine));
+    if let Some(main) = main.filter(|text| !text.is_empty()) {
         let setting =
             |key: &str| machine.file_text(HA_CONF).lines().find_map(|line| line.strip_prefix(key));
         return setting("ELECTED=")
             .zip(setting("VIP="))
-            .map_or_else(|| main.to_owned(), |(elected, vip)| main.replace(elected, vip));
+            .map_or_else(|| main.clone(), |(elected, vip)| main.replace(elected, vip));
     }
     machine.concat_files(|path| {
         path.strip_prefix("/etc/keepalived/")
@@ -380,6 +380,22 @@ pub fn keepalived_addresses(masters: [&UnmanagedMachine; 2]) -> Vec<Ipv4Addr> {
         .collect()
 }
 
+/// Explains why no virtual IP was found on the masters.
+pub fn describe_missing_virtual_ip(active: &UnmanagedMachine) -> String {
+    match unread_includes(&keepalived_config_text(active))[..] {
+        [] => {
+            "neither keepalived, Pacemaker, Heartbeat nor UCARP has a virtual IP on the masters: \
+               mfsctl does not know which address clients connect to"
+                .to_owned()
+        }
+        ref patterns => format!(
+            "the virtual IP is not known, because keepalived includes {}, which mfsctl does not \
+             read: move those files to /etc/keepalived/conf.d/NAME.conf, and include them from there",
+            patterns.join(", ")
+        ),
+    }
+}
+
 /// Returns the one of `virtuals` through which daemons and mounts reach the master, or else the
 /// first. The failover manager may hold others for other services.
 pub fn find_virtual_ip(
@@ -455,4 +471,27 @@ pub fn detect_package_source(machine: &UnmanagedMachine) -> &'static str {
     let lacks_packages = machine.source_build("mfsmaster").is_some()
         && !machine.system.os.distribution().has_own_moosefs;
     if official || lacks_packages { "official" } else { "distribution" }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fact::unmanaged::testing::{draft_and_load, put_file, runbook_cluster};
+
+    #[test]
+    fn volume_groups_that_are_named_after_their_hosts_are_adopted() {
+        let mut machines = runbook_cluster();
+        for (index, group) in [(5, "node1-vg"), (1, "node2-vg")] {
+            let resource = "resource mfs { device /dev/drbd0; meta-disk internal;
+                on node1 { disk /dev/node1-vg/mfs; address 172.16.0.41:7788; }
+                on node2 { disk /dev/mapper/node2--vg-meta; address 172.16.0.42:7788; } }";
+            put_file(&mut machines[index], "/etc/drbd.d/mfs.res", resource);
+            machines[index].blocks.pvs[0].vg = group.to_owned();
+        }
+
+        let (_, cluster, _) = draft_and_load(&machines);
+
+        let paths =
+            cluster.masters().into_iter().map(|node| node.storage.as_ref().unwrap().lv_path());
+        assert_eq!(Vec::from_iter(paths), ["/dev/node1-vg/mfs", "/dev/node2-vg/meta"]);
+    }
 }

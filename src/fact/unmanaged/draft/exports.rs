@@ -36,6 +36,15 @@ pub fn draft_exports(
                  which mfsmaster takes for a part of the last option; then run `{reload}`"
             ),
         );
+    } else if active.files.content(path).is_none() {
+        block(
+            format!("{path} could not be read, so the exports are not known"),
+            format!(
+                "restore that file, or name the right one as EXPORTS_FILENAME in {}; then run \
+                 `{reload}`",
+                active.config_path("mfsmaster")
+            ),
+        );
     } else if exports.is_empty() {
         block(
             format!("{path} has no exports"),

@@ -84,7 +84,16 @@ impl ClusterOutline<'_> {
         let position = self.masters().into_iter().position(|master| std::ptr::eq(machine, master));
         match (position, self.setup) {
             (None, _) => Vec::new(),
-            (Some(_), MasterSetup::Pair(pair)) => roles::storage_entries(machine, &pair.volume.0),
+            (Some(_), MasterSetup::Pair(pair)) => {
+                let is_active = std::ptr::eq(machine, pair.active);
+                let volume @ (vg, lv) = if is_active { &pair.volume } else { &pair.standby_volume };
+
+                let mut entries = roles::storage_entries(machine, vg);
+                if *volume != pair.volume {
+                    entries.extend([format!("vg: {vg}"), format!("lv: {lv}")]);
+                }
+                entries
+            }
             (Some(position), MasterSetup::Single(pair)) => pair.storage[position].clone(),
         }
     }

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::fact::ha_agent::configured_vip;
 use crate::fact::network::InterfaceAddress;
 use crate::fact::unmanaged::ha_config;
+use crate::fact::unmanaged::keepalived_includes::read_keepalived_config;
 use crate::fact::{HostFacts, adoption, capability};
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::Cluster;
@@ -85,7 +86,7 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
         return None;
     }
 
-    let text = view.facts.files.content(ha_layout::KEEPALIVED_CONF)?;
+    let text = &read_keepalived_config(&view.facts.files, ha_layout::KEEPALIVED_CONF)?;
     let vip = view.cluster.vip.address;
     let name = &view.node.name;
     let other_uses = ha_config::other_keepalived_duties(text, vip);
