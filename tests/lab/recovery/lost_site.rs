@@ -162,6 +162,16 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert!(snapshots.contains(&format!(r#""hostname":"{node}""#)), "{snapshots}");
         }
 
+        w.mfsctl(&["jobs", "run", "backup"], 600).assert_exit(0);
+        let count = || run_slowly(w, "m1", &format!("{restic} list snapshots -q")).lines().count();
+        let before = count();
+        run_slowly(
+            w,
+            "m1",
+            &printed_jobs("--group-by host --keep-daily 30").replace("restic", &restic),
+        );
+        assert!(count() < before);
+
         run_slowly(w, "m1", &format!("{restic} restore latest --host cs --target /root/restic"));
         assert_restorable(w, "m1", w.sh("m1", "ls -d /root/restic/var/backups/mfs/site-*").trim());
     }),
