@@ -15,6 +15,7 @@ pub mod chunkserver_view;
 pub mod clients;
 pub mod cluster;
 pub mod commit_speed;
+mod consequences;
 pub mod conversion;
 pub mod copy_loss;
 pub mod discard;
@@ -35,6 +36,8 @@ pub mod reboot;
 pub mod rebuild;
 pub mod rejected_config;
 pub mod repair;
+pub mod replicas;
+pub mod replication;
 pub mod requirements;
 pub mod restore;
 mod rollback;
@@ -194,6 +197,7 @@ pub fn evaluate_health(report: &ClusterReport) -> Vec<Finding> {
         findings.append(&mut rule_findings.items);
     }
 
+    consequences::share_remedy_of_unreachable_nodes(&mut findings);
     for node in report.nodes.iter().filter(|node| node.is_waiting_for_quorum()) {
         quorum_wait::redirect_remedies_to_quorum_wait(&mut findings, &node.name);
     }
@@ -241,6 +245,7 @@ const RULES: &[HealthRule] = &[
     ("sync-writes", rules::chunk_commit::check_chunk_commit),
     ("disks", rules::disks::check_chunkserver_disks),
     ("space", rules::disks::check_cluster_space),
+    ("quotas", rules::quotas::check_quotas),
     ("storage-classes", rules::classes::check_storage_classes),
     ("chunks", rules::chunks::check_chunks),
     ("metalogger-connected", rules::metaloggers::check_metaloggers_connected),
@@ -1295,7 +1300,7 @@ mod tests {
                 mark_restore_unfinished(r);
             }),
             // No command reaches a machine that is off.
-            ("metalogger-away", "bring the node back", "provision", |r| {
+            ("metalogger-away", "is powered on", "provision", |r| {
                 r.master_report_mut().metaloggers.pop();
                 r.make_unreachable("node2");
             }),
@@ -1381,7 +1386,7 @@ mod tests {
             // replicate anyway. Nearly full chunkservers still take copies.
             (
                 "chunks-undergoal",
-                "replicas are being created on the connected chunkservers; bring node3, node4 back",
+                "but node3, node4 are offline: bring node3, node4 back",
                 "maintenance",
                 |r| {
                     let master_report = add_undergoal_chunks(r);
@@ -1398,6 +1403,27 @@ mod tests {
                     master_report.chunkservers[0].maintenance = MaintenanceMode::On;
                 },
             ),
+            ("chunkserver-away", "`mfsctl doctor`", "AUTH_CODE", |r| {
+                r.master_report_mut().chunkservers[0].connected = false;
+            }),
+            ("chunkserver-away", "is powered on", "provision", |r| {
+                r.master_report_mut().chunkservers[0].connected = false;
+                r.node_mut("node3").reachable = false;
+            }),
+            ("chunkserver-full", "remove the other files", "moves chunks", |r| {
+                let server = &mut r.master_report_mut().chunkservers[0];
+                (server.used, server.chunks) = (server.total, 1);
+            }),
+            ("disk-error", "check the disk", "file repair", |r| {
+                let error = ::moosefs::protocol::DiskError { chunk: 1, time: 1_795_346_800 };
+                first_disk_mut(r, "node3").last_error = Some(error);
+            }),
+            ("witness-majority-lost", "`mfsctl doctor`", "NODE", |r| {
+                r.facts_mut("node2").ha_agent.witnesses = Some((1, 3));
+            }),
+            ("master-answer-unread", "supports this MooseFS", "NODE", |r| {
+                r.master_report_mut().optional_stats.decode_errors.push("SCLASS_INFO: ?".into());
+            }),
             ("chunks-undergoal", "created no replica", "files need", |r| set_copies_made(0, r)),
             ("chunks-undergoal", "creates the replicas, 9 in", "files need", |r| {
                 set_copies_made(9, r)
@@ -1641,9 +1667,9 @@ mod tests {
 
     /// Nobody would notice before the peer is lost, and then it is too late.
     #[test]
-    fn active_master_without_witness_majority_is_reported() {
+    fn a_master_without_witness_majority_is_reported() {
         for (node, answering, is_reported) in
-            [("node1", 1, true), ("node1", 2, false), ("node2", 1, false)]
+            [("node1", 1, true), ("node1", 2, false), ("node2", 1, true)]
         {
             let mut report = healthy_report();
             report.facts_mut(node).ha_agent.witnesses = Some((answering, 3));
@@ -1652,14 +1678,10 @@ mod tests {
                 is_reported,
                 "{node} {answering}"
             );
-            // One answer that is late is no loss.
+
+            // `ha status` reports the first miss too.
             report.facts_mut(node).ha_agent.majority_in_doubt = true;
-            let ids = finding_ids(&report);
-            assert!(
-                !ids.contains(&"witness-majority-lost")
-                    && ids.contains(&"witness-silent") == is_reported,
-                "{node} {answering}"
-            );
+            assert_eq!(finding_ids(&report).contains(&"witness-majority-lost"), is_reported);
         }
     }
 

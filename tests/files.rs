@@ -14,6 +14,7 @@ mod refusals;
 mod rendering;
 mod settings;
 mod snapshots;
+mod statements;
 mod tenants;
 mod trash;
 

@@ -1,1 +1,1 @@
-# Generation of these scripts: 102
+# Generation of these scripts: 103

@@ -23,7 +23,7 @@ use crate::fact::journal::{ClientWriteStats, ConfirmedWrites, DrillRecord, RunRe
 use crate::health::ClusterReport;
 use crate::health::node_view::join_obstacle_reasons;
 use crate::health::preflight::CheckResult;
-use crate::health::repair::incomplete_chunks_fix;
+use crate::health::replication::incomplete_chunks_fix;
 use crate::inventory::model::NodeRole;
 use crate::playbook::{self, Playbook};
 use crate::plural::format_count;
@@ -216,7 +216,7 @@ fn check_crash_risks_no_chunks(report: &ClusterReport, active: &str) -> Result<(
         "{active} is a chunkserver too, and may have the only replica of {}",
         format_count(master_report.chunks.all.endangered, "chunk")
     );
-    Err(Error::refused(message).hint(incomplete_chunks_fix(&master_report.chunks)))
+    Err(Error::refused(message).hint(incomplete_chunks_fix(report)))
 }
 
 /// Describes what the drill will do and how long clients will wait, for the confirmation prompt and

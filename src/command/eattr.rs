@@ -11,8 +11,8 @@ use crate::workflow::file_settings::{self, PathTargetArgs};
 ///
 /// The attributes are noowner (every user appears to own the file), and
 /// noattrcache, noentrycache and nodatacache (disable client caches). MooseFS
-/// 3.0.113 adds undeletable, appendonly and immutable, which need an export with
-/// the option admin. `snapshot` marks files that belong to a snapshot.
+/// 3.0.113 adds undeletable, appendonly and immutable. `snapshot` marks files
+/// that belong to a snapshot.
 ///
 /// Examples:
 ///   mfsctl eattr get /business1

@@ -18,6 +18,8 @@ use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::files::path;
 use crate::health::copy_loss::{self, CopyLoss};
 use crate::health::preflight::classes;
+use crate::health::replicas::{Shortfall, find_shortfall};
+use crate::inventory::model::Cluster;
 use crate::plural::format_count;
 use crate::report::{self, format, table};
 use crate::workflow::change::parse_accepted_checks;
@@ -64,7 +66,7 @@ enum GoalCommand {
 /// GOAL can also name a storage class. Unlike a number, a class that reduces the
 /// replicas of files is refused without --accept storage-classes. MooseFS 4 has
 /// only classes, so a number selects the class with that many replicas, which is
-/// created if missing (needs an export with the option admin).
+/// created if missing.
 ///
 /// Exit status: 0 done, 1 failed, 2 wrong path or goal, 3 refused and nothing
 /// changed, 4 refused for some files, or replication is not finished, 130
@@ -269,7 +271,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
     );
     ensure_passed_or_accepted(&classes::check_no_copy_loss(&losses), &accepted)?;
 
-    let copies = check_replica_placement(&request.class, &master_report, args.wait)?;
+    let copies = check_replica_placement(&cluster, &request.class, servers, args.wait)?;
     let extra_bytes = sums.size.saturating_mul(u64::from(copies)).saturating_sub(sums.real_size);
     if extra_bytes > 0 {
         report::print_message(&format_space_forecast(
@@ -310,11 +312,7 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
         set_policy(files)
     })?;
 
-    if args.wait {
-        wait::wait_for_copies(&mut operation, &paths, min_copies(&request.class))
-    } else {
-        Ok(())
-    }
+    if args.wait { wait::wait_for_copies(&mut operation, &paths, &request.class) } else { Ok(()) }
 }
 
 /// What the master reports before a goal is changed.
@@ -348,7 +346,8 @@ fn survey_goal_change(
     }
 
     let master_report = files.query_master_report()?;
-    let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
+    let classes =
+        master_report.optional_stats.known_classes().map_err(files::undecoded_answer_error)?;
     let request = resolve_goal(&args.goal, master_report.version, classes)?;
 
     let mut sums = DirStats::default();
@@ -384,36 +383,21 @@ fn survey_goal_change(
 /// Returns the number of replicas that `class` requires. Warns if there is only one, or if not all
 /// can be placed. With `will_wait`, replicas that cannot be placed are a refusal.
 fn check_replica_placement(
+    cluster: &Cluster,
     class: &StorageClass,
-    master_report: &MasterReport,
+    servers: &[ChunkserverInfo],
     will_wait: bool,
 ) -> Result<u8> {
-    let fit = class.keep_on.fit(class.modes[0], &master_report.chunkservers);
-    let copies = fit.required;
-    if fit.placed < copies {
-        let message = format!(
-            "{} requested, but only {} can be created",
-            format_count(copies, "replica is"),
-            fit.placed
-        );
-        if will_wait {
-            return Err(Error::new(
-                ErrorKind::Refused,
-                format!("{message}: there is nothing to wait for"),
-            )
-            .nothing_changed()
-            .hint(
-                "without --wait the goal is set now, and the replicas are created when there are \
-                 more chunkservers",
-            ));
+    if let Some(shortfall) = find_shortfall(class, servers) {
+        if will_wait && shortfall.lacks_replicas() {
+            return Err(shortfall_error(cluster, &shortfall, ErrorKind::Refused)
+                .nothing_changed()
+                .hint("without --wait the goal is set now, and the replicas follow after that"));
         }
-
-        report::print_message(&format!(
-            "warning: {message}: each chunk gets {} until there are more chunkservers",
-            fit.placed
-        ));
+        warn_of_shortfall(cluster, &shortfall);
     }
 
+    let copies = class.keep_on.copies();
     if copies == 1 {
         report::print_message(
             "warning: with one replica, these files are lost if a disk fails, and cannot be read \
@@ -421,6 +405,18 @@ fn check_replica_placement(
         );
     }
     Ok(copies)
+}
+
+/// Returns the error for a wait that `shortfall` would keep from ending.
+fn shortfall_error(cluster: &Cluster, shortfall: &Shortfall, kind: ErrorKind) -> Error {
+    let name = |server: &ChunkserverInfo| cluster.name_at(server.address);
+    Error::new(kind, format!("{}: there is nothing to wait for", shortfall.describe(&name)))
+        .hint(shortfall.remedy(&name))
+}
+
+fn warn_of_shortfall(cluster: &Cluster, shortfall: &Shortfall) {
+    let explanation = shortfall.explain(&|server| cluster.name_at(server.address));
+    report::print_message(&format!("warning: {explanation}"));
 }
 
 /// Describes how much more space the copies need, as a warning if that exceeds `free`.
@@ -448,25 +444,37 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
     let master_report =
         files::read_in_session(context, &cluster, |files| Ok(files.query_master_report()?))?;
-    let classes = master_report.optional_stats.classes.unwrap_or_default();
+    let classes =
+        master_report.optional_stats.known_classes().map_err(files::undecoded_answer_error)?;
+    let servers = &master_report.chunkservers;
     if context.is_json() {
+        let describe = |class: &StorageClass| {
+            let name = |server: &ChunkserverInfo| cluster.name_at(server.address);
+            let mut entry = json!(class);
+            entry["shortfall"] = json!(find_shortfall(class, servers).map(|s| s.describe(&name)));
+            entry
+        };
+        let classes = Vec::from_iter(classes.iter().map(describe));
         report::print_json(&json!({ "cluster": cluster.name, "classes": classes }));
         return Ok(());
     }
 
     let mut rows = Vec::new();
-    for c in &classes {
+    for c in classes {
         let count = |n: u32| format::format_number(u64::from(n));
         let labels = c
             .create_on
             .as_ref()
             .map_or_else(|| c.keep_on.to_string(), |first| format!("{first}, then {}", c.keep_on));
-        let archive = c.archive.as_ref().map(|a| {
-            format!(
-                "{} after {}",
-                a.placement,
-                report::files::format_short_duration(u64::from(a.after_hours) * 3600)
-            )
+        let archive = c.archive.as_ref().map(|rule| match u64::from(rule.after_hours) * 3600 {
+            0 => format!("{} at once", rule.placement),
+            seconds => {
+                format!(
+                    "{} after {}",
+                    rule.placement,
+                    report::files::format_short_duration(seconds)
+                )
+            }
         });
 
         let archive = archive.unwrap_or_else(|| "-".to_owned());
@@ -483,7 +491,7 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
             texts
                 .map(table::plain_cell)
                 .into_iter()
-                .chain([report::files::class_fulfillment_cell(c.keep_fulfillment)])
+                .chain([report::files::class_fulfillment_cell(c, servers)])
                 .collect(),
         );
     }
@@ -491,6 +499,10 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
     let headers =
         ["class", "replicas", "labels", "archive", "files", "directories", "chunkservers"];
     report::print_data(&table::render_table("Storage classes", &headers, &rows, context.color));
+
+    let used = classes.iter().filter(|class| class.is_used());
+    used.filter_map(|class| find_shortfall(class, servers))
+        .for_each(|shortfall| warn_of_shortfall(&cluster, &shortfall));
     Ok(())
 }
 

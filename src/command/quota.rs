@@ -4,10 +4,8 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use moosefs::protocol::files::{
-    FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE,
-};
-use moosefs::protocol::{DirectoryQuota, InodeLocation};
+use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState};
+use moosefs::protocol::{DirectoryQuota, InodeLocation, QuotaPressure};
 use serde_json::json;
 
 use crate::cli::value_args::accept_argument;
@@ -73,7 +71,7 @@ enum QuotaCommand {
 ///
 /// A hard limit cannot be exceeded; a soft limit can be exceeded for the grace
 /// period. `--grace 0` restores the default: a week in MooseFS 3, and the master's
-/// setting in MooseFS 4. Needs an export with the option admin.
+/// setting in MooseFS 4.
 ///
 /// Exit status: 0 set, 1 failed, 2 wrong path or size, 3 no access to the files.
 ///
@@ -135,7 +133,8 @@ fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()>
     let cluster = context.load_cluster()?;
     let quotas = files::read_in_session(context, &cluster, |files| {
         if paths.is_empty() {
-            let all = files.query_master_report()?.optional_stats.quotas.unwrap_or_default();
+            let stats = files.query_master_report()?.optional_stats;
+            let all = stats.known_quotas().map_err(files::undecoded_answer_error)?;
             let places = files.resolve_paths(&all.iter().map(|q| q.inode).collect::<Vec<_>>())?;
             let path = |quota: &DirectoryQuota| match places
                 .get(&quota.inode)
@@ -182,7 +181,10 @@ fn print_quotas(context: &CommandContext, cluster_name: &str, quotas: &[(Vec<u8>
         files::print_path_list_json(
             cluster_name,
             "paths",
-            quotas.iter().map(|(path, quota)| (path, json!({ "quota": quota }))),
+            quotas.iter().map(|(path, quota)| {
+                let is_full = matches!(quota.pressure(), Some((_, QuotaPressure::Full)));
+                (path, json!({ "quota": quota, "hard_limit_reached": is_full }))
+            }),
         );
     } else {
         report::print_data(&report::files::render_quotas(
@@ -273,15 +275,7 @@ fn change_quotas(
 /// Returns a warning if a hard limit leaves no room for another write, because programs that write
 /// to the directory now get errors.
 fn hard_limit_reached_warning(path: &[u8], quota: &QuotaState) -> Option<String> {
-    let needs = [
-        (quota.size, WRITE_QUOTA_RESERVE),
-        (quota.length, 1),
-        (quota.real_size, 1),
-        (quota.inodes, 1),
-    ];
-    let is_full = needs.iter().any(|(bound, next)| {
-        bound.hard.is_some_and(|hard| bound.used.saturating_add(*next) > hard)
-    });
+    let is_full = matches!(quota.pressure(), Some((_, QuotaPressure::Full)));
     let path = path::display_path(path);
     is_full.then(|| {
         format!(

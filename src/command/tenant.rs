@@ -77,8 +77,8 @@ fn run_tenant_list(context: &CommandContext) -> Result<()> {
     observe::all_nodes_unreachable_error(&report).map_or(Ok(()), Err)
 }
 
-/// Returns an error if a tenant differs from the inventory, or else if a tenant's state is unknown.
-/// The two cases have different hints.
+/// Returns an error if a tenant differs from the inventory, cannot store its files, or is in an
+/// unknown state. The cases have different hints.
 fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult) -> Result<()> {
     let names_where = |test: &dyn Fn(&TenantStatus) -> bool| -> Vec<&str> {
         statuses.iter().filter(|t| test(t)).map(|t| t.tenant.name.as_str()).collect()
@@ -90,6 +90,15 @@ fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult)
                 "`mfsctl tenant add NAME` creates and configures a tenant according to the \
                  inventory",
             ));
+    }
+
+    let describe = |status: &TenantStatus| {
+        let obstacles = status.obstacles.join("; ");
+        (!obstacles.is_empty()).then(|| format!("{}: {obstacles}", status.tenant.name))
+    };
+    let obstructed = Vec::from_iter(statuses.iter().filter_map(describe));
+    if !obstructed.is_empty() {
+        return Err(Error::failed(obstructed.join("\n")).hint("`mfsctl status` has the remedies"));
     }
 
     let unknown = names_where(&|t| t.has_unknown_mount() || t.directory_exists.is_none());

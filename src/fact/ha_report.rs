@@ -119,7 +119,10 @@ pub enum AgentQueryError {
     /// `mfs-ha` is not installed on the master, or does not know the command.
     #[error("the HA agent is missing or too old: run `mfsctl provision`")]
     AgentMissing,
-    /// The master could not be reached, or the command failed or printed something invalid.
+    /// The master could not be reached.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The command failed, timed out or printed something invalid.
     #[error("{0}")]
     Failed(String),
 }

@@ -250,6 +250,9 @@ pub struct LastSwitchover {
     pub gap_ms: Option<u64>,
     /// From the request to the last step, milliseconds.
     pub total_ms: u64,
+    /// Whether the standby was warm.
+    #[serde(skip)]
+    pub was_warm: bool,
 }
 
 /// A summary of the latest drill in the journal.
@@ -279,6 +282,7 @@ impl RunEnd {
             to: timings.to.clone(),
             gap_ms: timings.gap_ms,
             total_ms: timings.total_ms,
+            was_warm: timings.was_warm,
         })
     }
 

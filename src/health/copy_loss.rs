@@ -3,9 +3,10 @@
 
 use std::fmt;
 
-use crate::plural::format_count;
-
 use moosefs::protocol::{ChunkserverInfo, PlacementFit, StorageClass, StoragePhase};
+
+use super::replicas::LABELS_REMEDY;
+use crate::plural::format_count;
 
 /// A predicted loss for the files of one storage class: fewer copies than now, or fewer on
 /// chunkservers with the class's labels.
@@ -165,10 +166,7 @@ fn first_loss(
 /// Returns advice on how to avoid these losses.
 pub fn remedy_for_losses(losses: &[CopyLoss]) -> &'static str {
     match losses.iter().any(|loss| !loss.missing_labels.is_empty()) {
-        true => {
-            "give a chunkserver these labels (LABELS under its `chunkserver` in the inventory, \
-             then `mfsctl provision`), or the files another class (`mfsctl class set`)"
-        }
+        true => LABELS_REMEDY,
         false => "add a chunkserver, or choose a class with that number of replicas",
     }
 }

@@ -76,22 +76,16 @@ pub fn evaluate_doctor_rules(context: &DoctorContext) -> Vec<Finding> {
 }
 
 /// Returns whether a finding from an HA agent's report repeats one from the survey: the same id for
-/// the same subject, or another finding about the same DRBD connection, unreachable master or full
-/// volume.
+/// the same subject, or another finding about the same DRBD connection or full volume.
 fn is_duplicate_finding(survey_finding: &Finding, agent_finding: &Finding) -> bool {
     let connection =
         survey_finding.rule == "drbd-connection" && survey_finding.severity > Severity::Ok;
     let of_drbd = agent_finding.id.is_some_and(|id| id.starts_with("drbd-"));
-    let unreachable = survey_finding.id == Some(node::MASTER_UNREACHABLE.id)
-        && agent_finding.id == Some(ha_agent::TAKEOVER_UNASKED.id);
     // Only the survey knows how much space the next metadata save needs.
     let space = survey_finding.id == Some(ha_agent::VOLUME_FULL.id)
         && agent_finding.id == Some(ha_agent::VOLUME_LOW.id);
     survey_finding.subject == agent_finding.subject
-        && (survey_finding.id == agent_finding.id
-            || (connection && of_drbd)
-            || unreachable
-            || space)
+        && (survey_finding.id == agent_finding.id || (connection && of_drbd) || space)
 }
 
 /// Returns whether `mfsctl doctor --fix` repairs this finding. The steps of the playbook
@@ -306,8 +300,9 @@ mod tests {
         assert_eq!(about, ["split-brain node1"], "{alone:?}");
         let lost = problems_after(|c| {
             c.report.make_unreachable("node2");
-            c.agent_reports[1].1 =
-                Err(crate::fact::ha_report::AgentQueryError::Failed("no route to host".into()));
+            c.agent_reports[1].1 = Err(crate::fact::ha_report::AgentQueryError::Unreachable(
+                "no route to host".into(),
+            ));
         });
         assert_eq!(
             lost.iter()

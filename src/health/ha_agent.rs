@@ -6,9 +6,10 @@ use std::net::Ipv4Addr;
 
 use agent_status::{UnhealthyReason, legacy};
 
+use super::catalogue::node::MASTER_UNREACHABLE;
 use super::catalogue::{FindingDefinition, ha_agent, pair};
 use super::rules::{failover, volume_space};
-use super::{CLUSTER, Finding, Findings, Severity, drbd, quorum_wait, rollback};
+use super::{CLUSTER, Finding, Findings, drbd, quorum_wait, rollback};
 use crate::fact::drbd_status::DrbdConnectionState;
 use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, WitnessVoteState};
 use crate::plural::format_count;
@@ -25,26 +26,26 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
         agent_reports.iter().filter_map(|(_, r)| r.as_ref().ok()).collect();
     for (node, reason) in agent_reports.iter().filter_map(|(n, r)| r.as_ref().err().map(|e| (n, e)))
     {
-        let (message, fix) = match reason {
+        let (definition, message, fix) = match reason {
             AgentQueryError::AgentMissing => (
+                &ha_agent::TAKEOVER_UNASKED,
                 reason.to_string(),
                 format!("run `mfsctl provision --limit {node} --only takeover,serving,standby`"),
             ),
-            AgentQueryError::Failed(_) => (
+            AgentQueryError::Unreachable(_) => (
+                &MASTER_UNREACHABLE,
                 format!("the node could not be reached: {reason}"),
                 "make it reachable, or check at its console whether it runs: its state is not \
                  known"
                     .to_owned(),
             ),
+            AgentQueryError::Failed(_) => (
+                &ha_agent::TAKEOVER_UNASKED,
+                reason.to_string(),
+                format!("see `mfsctl logs {node}`; `mfsctl doctor` looks for the cause"),
+            ),
         };
-
-        findings.add_with_fix(
-            &ha_agent::TAKEOVER_UNASKED,
-            node,
-            message,
-            "both masters answer",
-            fix,
-        );
+        findings.add_with_fix(definition, node, message, "both masters answer", fix);
     }
 
     for report in &reports {
@@ -62,7 +63,10 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
             .as_ref()
             .filter(|r| report.role != "Primary" && !r.obstacles.is_empty())
         {
-            failover::add_unready_standby_finding(&report.node, &ready.obstacles, &mut findings);
+            let lacks_quorum = report.votes.as_ref().is_some_and(|votes| !votes.is_empty())
+                && !report.has_majority_where(WitnessVoteState::can_vote);
+            let (node, obstacles) = (&report.node, &ready.obstacles);
+            failover::add_unready_standby_finding(node, obstacles, lacks_quorum, &mut findings);
         }
 
         check_role_consistency(report, &mut findings);
@@ -206,7 +210,6 @@ fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
             "Connected, UpToDate/UpToDate",
             fix,
         );
-        findings.cap_last_severity(Severity::Warning);
     }
 }
 
@@ -630,7 +633,7 @@ mod tests {
             }),
             ("warning m1: keepalived is failed", |a, _| a.keepalived = "failed".into()),
             ("warning m2: mfs-ha-agent is inactive", |_, b| b.agent = "inactive".into()),
-            ("warning m2: replication is StandAlone", |_, b| b.connection = "StandAlone".into()),
+            ("critical m2: replication is StandAlone", |_, b| b.connection = "StandAlone".into()),
             (
                 "critical m1: the node believes that it has quorum, but the witnesses vote for m2",
                 |a, _| {
@@ -691,7 +694,7 @@ mod tests {
 
         let lost = evaluate_agent_reports(&[
             ("m1".into(), Ok(healthy_agent_reports("m1", "m2").0)),
-            ("m2".into(), Err(AgentQueryError::Failed("unreachable".into()))),
+            ("m2".into(), Err(AgentQueryError::Unreachable("unreachable".into()))),
         ]);
         assert!(
             lost[0].message.contains("could not be reached: unreachable") && !is_healthy(&lost)

@@ -4,22 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use moosefs::protocol::{ChunkMatrix, ChunkserverDisk, MaintenanceMode, MasterReport};
+use moosefs::protocol::{ChunkserverDisk, MaintenanceMode, MasterReport};
 
 use crate::inventory::model::Cluster;
-
-/// Returns advice for chunks that lack copies. The master replicates a chunk that still has a copy,
-/// but a chunk without any may be permanently lost.
-pub fn incomplete_chunks_fix(chunks: &ChunkMatrix) -> &'static str {
-    if chunks.all.missing > 0 && chunks.progress.is_settled() {
-        "bring back offline chunkservers and disks (`mfsctl status`); if files are permanently \
-         lost: `mfsctl file check` lists them, and `mfsctl file repair PATH` recovers or gives up \
-         their missing chunks"
-    } else {
-        "bring missing chunkservers back and wait until every chunk is fully replicated (`mfsctl \
-         status`), then run this again"
-    }
-}
 
 /// Returns the reasons why missing chunks may still reappear. It is empty if every chunkserver is
 /// connected and has reported all its chunks. `given_up_nodes` names the chunkservers that will
@@ -29,10 +16,9 @@ pub fn reasons_chunks_may_return(
     master_report: &MasterReport,
     given_up_nodes: &[String],
 ) -> Vec<String> {
-    let name =
-        |address| cluster.node_at(address).map_or_else(|| format!("{address}"), |n| n.name.clone());
     let mut reasons = Vec::new();
-    for (server, node) in master_report.chunkservers.iter().map(|s| (s, name(s.address))) {
+    for (server, node) in master_report.chunkservers.iter().map(|s| (s, cluster.name_at(s.address)))
+    {
         let is_given_up = given_up_nodes.contains(&node);
         if server.connected && is_given_up {
             reasons.push(format!("the chunkserver {node} is connected: it cannot be given up"));
@@ -162,20 +148,6 @@ mod tests {
         assert_eq!(reasons_for(&|t| t.chunkservers.truncate(2), &["node5"]), "");
         assert!(
             reasons_for(&|t| t.chunks.progress.connecting = true, &[]).contains("still counting")
-        );
-    }
-
-    #[test]
-    fn advice_does_not_wait_for_lost_chunks() {
-        let mut chunks = healthy_master_report().chunks;
-        chunks.all.endangered = 2;
-        assert!(incomplete_chunks_fix(&chunks).contains("wait until every chunk"));
-        chunks.all.missing = 1;
-        assert!(incomplete_chunks_fix(&chunks).contains("`mfsctl file repair PATH`"));
-        chunks.progress.connecting = true;
-        assert!(
-            incomplete_chunks_fix(&chunks).contains("wait until every chunk"),
-            "its chunkserver is just connecting"
         );
     }
 

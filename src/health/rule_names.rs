@@ -60,7 +60,7 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
     ("takeover-hold", "Checks that automatic failover is not paused."),
     (
         "witnesses",
-        "Checks that there are enough witnesses, their vote services run, and the active master \
+        "Checks that there are enough witnesses, their vote services run, and each master \
          reaches a quorum.",
     ),
     (
@@ -119,6 +119,7 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
          being scanned or emptied.",
     ),
     ("space", "Checks that the cluster has enough free space and that no chunkserver is full."),
+    ("quotas", "Checks that no quota blocks writes, or soon will."),
     (
         "storage-classes",
         "Checks that every storage class in use has enough chunkservers with the required labels.",

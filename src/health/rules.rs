@@ -18,6 +18,7 @@ pub mod mounts;
 pub mod nodes;
 pub mod pair;
 pub mod port_filter;
+pub mod quotas;
 pub mod resources;
 pub mod scheduler;
 pub mod security_fixes;

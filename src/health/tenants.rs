@@ -1,12 +1,16 @@
 //! Compares the tenants of the inventory with their actual state, and finds the clients that a
 //! change of their exports would cut off. The entry point is [`tenant_statuses`].
 
-use moosefs::protocol::ClientSession;
+use std::path::Path;
+
+use jobs::problems::{ProblemKind, check_quota};
 use moosefs::protocol::files::DirectoryState;
+use moosefs::protocol::{ClientSession, OptionalStats};
 use serde::Serialize;
 
 use super::ClusterReport;
 use super::clients::{ClientMountState, ClientMountStatus};
+use super::replicas::{Shortfall, find_shortfall};
 use crate::fact::unmanaged::config;
 use crate::inventory::export;
 use crate::inventory::layout::moosefs::EXPORTS_CFG;
@@ -41,6 +45,8 @@ pub struct TenantStatus<'a> {
     #[serde(skip)]
     pub expects_password: bool,
     pub mounts: Vec<&'a ClientMountStatus>,
+    /// What keeps its files from being written, or from getting their replicas.
+    pub obstacles: Vec<String>,
 }
 
 impl TenantStatus<'_> {
@@ -99,9 +105,31 @@ pub fn tenant_statuses<'a>(
             requires_password: export.flatten().map(|e| e.password),
             expects_password: inventory_has_password(cluster, tenant),
             mounts: mounts.iter().filter(|r| r.expected && is_tenant_mount(tenant, r)).collect(),
+            obstacles: dir.map(|dir| describe_obstacles(report, tenant, dir)).unwrap_or_default(),
         }
     };
     cluster.tenants.iter().map(status_of).collect()
+}
+
+/// Describes the quotas that block the tenant's writes, and the lack of chunkservers for its class.
+fn describe_obstacles(
+    report: &ClusterReport,
+    tenant: &Tenant,
+    directory: &DirectoryState,
+) -> Vec<String> {
+    let Some(master_report) = report.master_report() else { return Vec::new() };
+    let OptionalStats { quotas, classes, .. } = &master_report.optional_stats;
+
+    let applying =
+        quotas.iter().flatten().filter(|quota| Path::new(&tenant.folder).starts_with(&quota.path));
+    let full = applying.filter_map(check_quota).filter(|p| p.kind == ProblemKind::QuotaFull);
+
+    let class = classes.iter().flatten().find(|class| class.name == directory.class);
+    let shortfall = class.and_then(|class| find_shortfall(class, &master_report.chunkservers));
+    let shortfall = shortfall.filter(Shortfall::lacks_replicas);
+
+    let replicas = shortfall.map(|lack| lack.describe(&|server| report.chunkserver_name(server)));
+    full.map(|problem| problem.message).chain(replicas).collect()
 }
 
 /// Returns whether a mount is one of those that the tenant's inventory entry creates.
@@ -441,6 +469,7 @@ mod tests {
             let mut expected = sample_tenant();
             let mut status = TenantStatus {
                 tenant: &any,
+                obstacles: Vec::new(),
                 directory_exists: Some(true),
                 goal: Some(2),
                 class: Some("2CP".into()),

@@ -104,6 +104,12 @@ pub struct WarmStandbyView {
     /// How long clients would wait. `None` for a cold standby if neither the load time nor the
     /// number of files is known.
     pub expected_downtime_ms: Option<u64>,
+    /// Whether that is the gap of the last switchover, which was longer than the estimate.
+    #[serde(skip)]
+    pub is_downtime_measured: bool,
+    /// The part of the estimate that the standby needs for loading.
+    #[serde(skip)]
+    loading_ms: Option<u64>,
 }
 
 impl WarmStandbyView {
@@ -125,15 +131,22 @@ impl WarmStandbyView {
             .and_then(|status| status.load_ms);
         let estimated_load_ms =
             report.master_report().map(|master| estimate_load_ms(master.info.inodes.into()));
-        let delay_ms = if is_warm { Some(0) } else { load_ms.or(estimated_load_ms) };
-        let expected_downtime_ms = delay_ms.map(|delay_ms| BASE_PAUSE_MS.saturating_add(delay_ms));
+        let loading_ms = if is_warm { Some(0) } else { load_ms.or(estimated_load_ms) };
+        let estimate_ms = loading_ms.map(|loading_ms| BASE_PAUSE_MS.saturating_add(loading_ms));
+
+        // A cold start says nothing about a warm one.
+        let last = report.records.as_ref().and_then(|records| records.switchover.as_ref());
+        let measured_ms =
+            last.filter(|last| last.was_warm || !is_warm).and_then(|last| last.gap_ms);
         Some(Self {
             node: standby.name.clone(),
             is_warm,
             state,
             reason,
             load_ms,
-            expected_downtime_ms,
+            expected_downtime_ms: estimate_ms.max(measured_ms),
+            is_downtime_measured: measured_ms > estimate_ms,
+            loading_ms,
         })
     }
 
@@ -154,7 +167,7 @@ impl WarmStandbyView {
 
     /// Returns whether the inventory's `mode` calls for a warm standby at this load time.
     pub fn is_wanted(&self, mode: WarmStandbyMode) -> bool {
-        let is_load_slow = self.expected_downtime_ms >= Some(BASE_PAUSE_MS + FAST_LOAD_MS);
+        let is_load_slow = self.loading_ms >= Some(FAST_LOAD_MS);
         mode == WarmStandbyMode::Yes || (mode == WarmStandbyMode::Auto && is_load_slow)
     }
 
@@ -261,5 +274,26 @@ mod tests {
             "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----",
         );
         assert_eq!(WarmStandbyView::of_standby(&report), None);
+    }
+
+    #[test]
+    fn a_slower_switchover_replaces_the_estimate() {
+        let mut report = crate::health::testing::healthy_report();
+        let switchover = Some(crate::fact::journal::LastSwitchover {
+            time: String::new(),
+            run: String::new(),
+            result: "done".to_owned(),
+            from: "node2".to_owned(),
+            to: "node1".to_owned(),
+            gap_ms: Some(27_000),
+            total_ms: 40_000,
+            was_warm: false,
+        });
+        report.records = Some(crate::health::OperationRecords { switchover, ..Default::default() });
+
+        let standby = WarmStandbyView::of_standby(&report).unwrap();
+
+        assert_eq!(standby.expected_downtime_ms, Some(27_000));
+        assert!(!standby.is_wanted(WarmStandbyMode::Auto), "loading is not the reason");
     }
 }

@@ -173,6 +173,11 @@ impl Cluster {
         self.nodes.iter().find(|node| node.has_address(address))
     }
 
+    /// Returns the name of the node that has this address, or else the address.
+    pub fn name_at(&self, address: Ipv4Addr) -> String {
+        self.node_at(address).map_or_else(|| address.to_string(), |node| node.name.clone())
+    }
+
     pub fn address_translation(&self) -> AddressTranslation<'_> {
         AddressTranslation { master: &self.moosefs.master, ipmap: &self.ipmap }
     }

@@ -5,16 +5,19 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use jiff::ZonedDateTime;
-use moosefs::protocol::ClassFulfillment;
 use moosefs::protocol::files::{
     ChunkCopies, ChunkCopy, CopyHistogram, CopyState, DirStats, DirectoryEntry, QuotaState,
     StoragePolicy,
+};
+use moosefs::protocol::{
+    ChunkserverInfo, ClassFulfillment, QuotaPressure, QuotaResource, StorageClass,
 };
 
 use super::format;
 use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::files::path;
 use crate::files::trash::SelectedTrashFile;
+use crate::health::replicas::find_shortfall;
 use crate::plural::format_count;
 
 /// Formats a Unix time from the master as date and time in the time zone of `zone`.
@@ -58,14 +61,27 @@ pub fn render_trash_list(files: &[SelectedTrashFile], now: &ZonedDateTime) -> St
 }
 
 /// Returns a table cell that shows whether there are enough chunkservers to fulfil a storage class.
-pub fn class_fulfillment_cell(state: ClassFulfillment) -> TableCell {
-    let (label, tone) = match state {
-        ClassFulfillment::Yes => ("enough", CellTone::Good),
-        ClassFulfillment::Overloaded => ("overloaded", CellTone::Warn),
-        ClassFulfillment::NoSpace => ("full", CellTone::Bad),
-        ClassFulfillment::No => ("too few", CellTone::Bad),
-    };
-    (label.to_owned(), tone)
+pub fn class_fulfillment_cell(class: &StorageClass, servers: &[ChunkserverInfo]) -> TableCell {
+    match find_shortfall(class, servers) {
+        Some(shortfall) if shortfall.lacks_replicas() => (shortfall.summary(), CellTone::Bad),
+        Some(shortfall) => (shortfall.summary(), CellTone::Warn),
+        None if class.keep_fulfillment == ClassFulfillment::Overloaded => {
+            ("overloaded".to_owned(), CellTone::Warn)
+        }
+        None => ("enough".to_owned(), CellTone::Good),
+    }
+}
+
+/// Returns a table cell that shows whether a quota blocks writes.
+pub fn quota_state_cell(pressure: Option<QuotaPressure>) -> TableCell {
+    match pressure {
+        None => ("ok".to_owned(), CellTone::Good),
+        Some(QuotaPressure::NearlyFull) => ("nearly full".to_owned(), CellTone::Warn),
+        Some(QuotaPressure::InGrace(seconds)) => {
+            (format!("writes fail in {}", format::format_duration(seconds.into())), CellTone::Warn)
+        }
+        Some(QuotaPressure::Full) => ("FULL: writes fail".to_owned(), CellTone::Bad),
+    }
 }
 
 /// Renders a table of deleted files that are still open. Each row is the path, the length, the
@@ -102,35 +118,44 @@ pub fn render_quotas(quotas: &[(Vec<u8>, QuotaState)], color: bool, width: Optio
     for (directory, quota) in quotas {
         let bytes: fn(u64) -> String = format::format_bytes;
         let resources = [
-            ("size", quota.size, bytes),
-            ("length", quota.length, bytes),
-            ("all replicas", quota.real_size, bytes),
-            ("files and directories", quota.inodes, format::format_number as fn(u64) -> String),
+            ("size", QuotaResource::Size, quota.size, bytes),
+            ("length", QuotaResource::Length, quota.length, bytes),
+            ("all replicas", QuotaResource::RealSize, quota.real_size, bytes),
+            (
+                "files and directories",
+                QuotaResource::Inodes,
+                quota.inodes,
+                format::format_number as fn(u64) -> String,
+            ),
         ];
         let limited = resources
             .iter()
-            .filter(|(_, bound, _)| !quota.has_limits() || bound.soft.or(bound.hard).is_some());
+            .filter(|(_, _, bound, _)| !quota.has_limits() || bound.soft.or(bound.hard).is_some());
 
-        for (resource, bound, show) in limited {
+        for (label, resource, bound, show) in limited {
             let limit = |limit: Option<u64>| plain_cell(limit.map_or_else(|| "-".to_owned(), show));
-            let tone = match bound.used_fraction() {
-                Some(share) if share >= 1.0 => CellTone::Bad,
-                Some(share) if share >= 0.9 => CellTone::Warn,
-                _ => CellTone::Plain,
+            let state = match quota.pressure_on(*resource) {
+                None | Some(QuotaPressure::NearlyFull)
+                    if bound.soft.is_some_and(|soft| bound.used > soft) =>
+                {
+                    ("over the soft limit".to_owned(), CellTone::Warn)
+                }
+                pressure => quota_state_cell(pressure),
             };
             rows.push(vec![
                 plain_cell(path::display_path(directory)),
-                plain_cell(*resource),
-                (show(bound.used), tone),
+                plain_cell(*label),
+                plain_cell(show(bound.used)),
                 limit(bound.soft),
                 limit(bound.hard),
+                state,
             ]);
         }
     }
 
     table::render_table_within(
         "Quotas",
-        &["directory", "resource", "used", "soft limit", "hard limit"],
+        &["directory", "resource", "used", "soft limit", "hard limit", "state"],
         &rows,
         color,
         width,

@@ -239,7 +239,7 @@ mod tests {
 
         let lost = [(
             "m1".to_owned(),
-            Err(crate::fact::ha_report::AgentQueryError::Failed("unreachable".to_owned())),
+            Err(crate::fact::ha_report::AgentQueryError::Unreachable("unreachable".to_owned())),
         )];
         assert!(
             render_ha_status(&cluster, &lost, &evaluate_agent_reports(&lost), false, None)

@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use agent_status::{GroupCommitState, GroupCommitStatus, MemoryCommitState, MemoryCommitStatus};
-use moosefs::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
+use moosefs::protocol::{
+    self, ChunkserverInfo, DirectoryQuota, MaintenanceMode, MasterReport, QuotaPressure,
+};
 
 use crate::fact::chunk_commit::ChunkCommitState;
 use crate::fact::drbd_status::{
@@ -53,6 +55,7 @@ fn render_metrics_with(
         write_mfsmaster_metrics(&mut writer, master);
         write_chunkserver_metrics(&mut writer, report, master);
         write_metalogger_and_client_metrics(&mut writer, report, master);
+        write_quota_metrics(&mut writer, master);
     }
 
     write_sync_writes_metrics(&mut writer, report);
@@ -125,7 +128,7 @@ fn escape_label_value(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// Writes the cluster's overall health and the numbers of findings, by severity and by rule and
+/// Writes the cluster's overall health and the numbers of findings, by severity and by id and
 /// subject.
 fn write_finding_metrics(writer: &mut MetricsWriter, findings: &[Finding]) {
     writer.write_single_gauge(
@@ -140,21 +143,22 @@ fn write_finding_metrics(writer: &mut MetricsWriter, findings: &[Finding]) {
     let samples = severities.map(|s| (vec![("severity", s.as_str())], Some(count(s))));
     writer.write_gauge("mfs_findings", "Number of health findings, by severity.", samples);
 
-    // Findings with the same rule, subject and severity form one series, whose value is their
+    // Findings with the same id, subject and severity form one series, whose value is their
     // number.
     let mut series: BTreeMap<_, f64> = BTreeMap::new();
     for finding in findings.iter().filter(|f| f.severity > Severity::Ok) {
-        *series.entry((finding.rule, finding.subject.as_str(), finding.severity)).or_default() +=
-            1.0;
+        let id = finding.id.unwrap_or(finding.rule);
+        let key = (finding.rule, id, finding.subject.as_str(), finding.severity);
+        *series.entry(key).or_default() += 1.0;
     }
 
-    let labels = |(rule, subject, severity): (_, _, Severity)| {
-        vec![("rule", rule), ("severity", severity.as_str()), ("subject", subject)]
+    let labels = |(rule, id, subject, severity): (_, _, _, Severity)| {
+        vec![("rule", rule), ("severity", severity.as_str()), ("subject", subject), ("id", id)]
     };
     let samples = series.into_iter().map(|(key, number)| (labels(key), Some(number)));
     writer.write_gauge(
         "mfs_finding",
-        "Number of health findings, by rule, severity and subject.",
+        "Number of health findings, by rule, severity, subject and id.",
         samples,
     );
 }
@@ -618,6 +622,26 @@ fn write_metalogger_and_client_metrics(
     );
 }
 
+/// Writes how close each quota is to blocking writes.
+fn write_quota_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
+    let metrics: [MetricDefinition<DirectoryQuota, Option<f64>>; 2] = [
+        ("mfs_quota_full", "Whether the directory's quota blocks writes.", |quota| {
+            Some(bool_to_sample(matches!(quota.pressure(), Some((_, QuotaPressure::Full)))))
+        }),
+        (
+            "mfs_quota_used_ratio",
+            "The used share of the directory's nearest limit. Writes can fail below 1.",
+            |quota| quota.state.max_used_fraction(),
+        ),
+    ];
+
+    for (name, help, value) in metrics {
+        let quotas = master.optional_stats.quotas.iter().flatten();
+        let samples = quotas.map(|quota| (vec![("path", quota.path.as_str())], value(quota)));
+        writer.write_gauge(name, help, samples);
+    }
+}
+
 /// Returns the average duration of a disk operation in seconds, or `None` if there was no
 /// operation.
 fn average_seconds(timed: protocol::LatencyStats) -> Option<f64> {
@@ -809,7 +833,7 @@ mod tests {
         );
         assert!(text.contains("mfs_master_up{cluster=\"reference\"} 0"), "{text}");
         assert!(
-            text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\"} 1"),
+            text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\",id=\"master-unreachable\"} 1"),
             "{text}"
         );
     }
@@ -888,7 +912,9 @@ mod tests {
         disks[1].path = "/mnt/mfs2/".to_owned();
         let text = render_valid_metrics(&report);
         assert!(
-            text.contains("rule=\"disks\",severity=\"critical\",subject=\"node3\"} 2"),
+            text.contains(
+                "rule=\"disks\",severity=\"critical\",subject=\"node3\",id=\"disk-damaged\"} 2"
+            ),
             "{text}"
         );
     }
@@ -1048,6 +1074,14 @@ mod tests {
             collection_duration: known,
             ..Default::default()
         };
+        report.master_report_mut().optional_stats.quotas = Some(vec![DirectoryQuota {
+            path: "/a".to_owned(),
+            inode: 2,
+            exceeded: false,
+            since: None,
+            blocked_in: None,
+            state: Default::default(),
+        }]);
         let text = render_metrics_with(&report, &evaluate_health(&report), known)
             + &exporter::render_exporter_metrics(&stats);
         let label = regex::Regex::new(r#",(\w+)=""#).unwrap();

@@ -5,6 +5,7 @@ pub(super) mod members;
 pub mod node;
 pub(super) mod optional_stats;
 pub(super) mod pair;
+mod problems;
 pub(super) mod records;
 pub(super) mod storage;
 mod summary;
@@ -113,8 +114,9 @@ const WIDE_LAYOUT_MIN_WIDTH: u16 = 120;
 const SCREEN_LINES: usize = 22;
 
 /// Renders the status of the cluster: a summary, the findings and the verdict. For a healthy
-/// cluster, that fits on one screen. For an unhealthy one, it adds the tables of the nodes.
-/// `verbose` adds those tables, all statistics, and the details of past runs.
+/// cluster, that fits on one screen. For an unhealthy one, the findings and the verdict do, if the
+/// terminal's `width` is given. `verbose` adds the tables of the nodes, all statistics, and the
+/// details of past runs.
 ///
 /// Tables are at most `width` columns wide (60 at the least), or as wide as they need if it is
 /// `None`. From a width of 120 they have additional columns.
@@ -135,13 +137,16 @@ pub fn render_status(
         return out + &render_notices(findings, color, wrap_width, free_lines) + &verdict;
     }
 
-    out += &render_tables(report, None, color, width, verbose);
-    if verbose {
-        out += &optional_stats::render_optional_stats(report, color, width);
-        if let Some(records) = &report.records {
-            for (title, text) in records::describe_records(records, report.observed_at) {
-                out += &wrap_paragraph(title, &text, wrap_width);
-            }
+    if !verbose {
+        let max_lines = width.map(|_| SCREEN_LINES - verdict.lines().count());
+        return out + &problems::render_problems(findings, color, wrap_width, max_lines) + &verdict;
+    }
+
+    out += &render_tables(report, None, color, width, true);
+    out += &optional_stats::render_optional_stats(report, color, width);
+    if let Some(records) = &report.records {
+        for (title, text) in records::describe_records(records, report.observed_at) {
+            out += &wrap_paragraph(title, &text, wrap_width);
         }
     }
     out + &render_findings(findings, color, wrap_width) + &verdict
@@ -393,6 +398,7 @@ mod tests {
             to: "node1".to_owned(),
             gap_ms: Some(5240),
             total_ms: 17_300,
+            was_warm: false,
         };
 
         let drill = crate::fact::journal::LastDrill {

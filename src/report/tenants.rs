@@ -104,6 +104,7 @@ mod tests {
         };
         let status = TenantStatus {
             tenant: &tenant,
+            obstacles: Vec::new(),
             directory_exists: Some(true),
             goal: Some(1),
             class: Some("1".into()),

@@ -1,12 +1,13 @@
 //! Detects plans that would leave files with fewer copies, by changing chunkserver labels or a
 //! tenant's storage class. The entry point is [`ensure_no_copy_loss`].
 
+use moosefs::config::read_setting;
 use moosefs::protocol::MasterReport;
 
 use super::master;
 use crate::error::{Error, Result};
 use crate::health::copy_loss;
-use crate::health::preflight::classes::check_no_copy_loss;
+use crate::health::preflight::classes::{check_no_copy_loss, unknown_classes};
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::daemon::normalize_labels;
 use crate::inventory::layout::chunkserver::Chunkserver;
@@ -14,7 +15,6 @@ use crate::inventory::model::{Cluster, Node};
 use crate::playbook::plan::ClusterPlan;
 use crate::report;
 use crate::step::ClusterState;
-use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::moosefs::tenant;
 use crate::workflow::operation::Operation;
 
@@ -73,7 +73,10 @@ fn check_copy_loss(
             .for_each(|s| s.labels.clone_from(labels));
     }
 
-    let classes = master.optional_stats.classes.as_deref().unwrap_or_default();
+    let classes = match master.optional_stats.known_classes() {
+        Ok(classes) => classes,
+        Err(reason) => return unknown_classes(reason),
+    };
     let mut losses =
         copy_loss::losses_from_chunkserver_change(classes, &master.chunkservers, &servers);
     let new = classes.iter().filter(|class| new_classes.contains(&class.name.as_str()));

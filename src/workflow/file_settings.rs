@@ -17,8 +17,7 @@ use crate::workflow::files::{self, error_with_entry};
 use crate::workflow::operation::Operation;
 
 const ADMIN_ONLY_CLASS_HINT: &str = "a storage class with admin_only (see `mfsctl class list \
-                                     --json`) can be set or replaced only if the export of / has \
-                                     the option admin";
+                                     --json`) needs mfsctl's own export: run `mfsctl provision`";
 
 /// Paths, and whether all below them is meant.
 #[derive(Debug, clap::Args)]

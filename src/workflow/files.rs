@@ -324,11 +324,17 @@ pub fn confirm_file_change(operation: &mut Operation, yes: bool, description: &s
 pub fn finish_file_change<T>(operation: &mut Operation, result: Result<T>) -> Result<T> {
     let recorded = match &result {
         Ok(_) => RunResult::Done,
-        Err(e) if e.kind == ErrorKind::Interrupted => RunResult::Interrupted,
-        Err(_) => RunResult::Incomplete,
+        // Part of the change may have been made before a failure.
+        Err(error) if error.kind == ErrorKind::Failed => RunResult::Incomplete,
+        Err(error) => error.kind.into(),
     };
     operation.journal_end_as(recorded, &BTreeMap::new());
     result
+}
+
+/// Returns the error for a part of the master's report that could not be decoded.
+pub fn undecoded_answer_error(reason: &str) -> Error {
+    Error::failed(reason).hint("use a release of mfsctl that supports this MooseFS")
 }
 
 /// Formats a number of files and their total size: `12 files, 3.4 GiB`.

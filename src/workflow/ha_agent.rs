@@ -104,7 +104,11 @@ pub fn run_ha_query<T: Send>(
                     slot.close();
                 }
                 let output = result.map_err(|e| {
-                    AgentQueryError::Failed(strip_node_prefix(node, &e.to_string()))
+                    let reason = strip_node_prefix(node, &e.to_string());
+                    match e {
+                        RemoteError::Timeout { .. } => AgentQueryError::Failed(reason),
+                        _ => AgentQueryError::Unreachable(reason),
+                    }
                 })?;
                 parse_ha_output(subcommand, &output, parse)
             })

@@ -12,6 +12,7 @@ use super::switchover::verify::StallTimer;
 use crate::health::ClusterReport;
 use crate::health::ok_to_stop::{self, StopAssessment, StopRequest};
 use crate::health::preflight::CheckName;
+use crate::health::replication::{ReplicationObstacle, find_replication_obstacle};
 use crate::inventory::model::NodeRole;
 
 /// Maximum time without a decrease in the chunks that lack copies, after a chunkserver came back.
@@ -53,8 +54,15 @@ pub fn wait_until_stoppable(
             return Ok(snapshot);
         }
 
-        let lines: Vec<String> = assessment.failed_checks().map(ToString::to_string).collect();
-        if !may_clear_by_waiting(&assessment)
+        let obstacle = find_obstacle(&snapshot.report);
+        let is_hopeless = obstacle.as_ref().is_some_and(|obstacle| obstacle.is_permanent)
+            && assessment.failed_checks().all(|check| check.name == CheckName::Chunks)
+            && count_endangered(&snapshot.report) == Some(0);
+        let mut lines: Vec<String> = assessment.failed_checks().map(ToString::to_string).collect();
+        lines.extend(obstacle.map(|obstacle| obstacle.explanation));
+
+        if is_hopeless
+            || !may_clear_by_waiting(&assessment)
             || time_without_replication(&mut stall, &snapshot.report) >= stall_timeout
             || operation.interrupt.is_requested()
         {
@@ -75,21 +83,20 @@ pub fn wait_until_replicas_replaced(
     operation: &mut Operation,
     before: &ClusterReport,
 ) -> Result<(), String> {
-    let endangered = |report: &ClusterReport| {
-        report.master_report().map(|master_report| master_report.chunks.all.endangered)
-    };
-    let accepted = endangered(before).unwrap_or(0);
+    let accepted = count_endangered(before).unwrap_or(0);
 
     let mut stall = StallTimer::default();
     loop {
         let report = take_snapshot(operation).report;
-        let state = match endangered(&report) {
+        let mut state = match count_endangered(&report) {
             Some(count) if count <= accepted => return Ok(()),
             Some(count) => {
                 format!("chunks with only one replica left: {count}, and {accepted} before")
             }
             None => "the master does not answer".to_owned(),
         };
+        state.extend(find_obstacle(&report).map(|obstacle| format!("; {}", obstacle.explanation)));
+
         if time_without_replication(&mut stall, &report) >= REPLICATION_STALL_TIMEOUT
             || operation.interrupt.is_requested()
         {
@@ -99,6 +106,17 @@ pub fn wait_until_replicas_replaced(
         operation.monitor.show_waiting("the master has replaced the outdated replicas", &state);
         thread::sleep(Duration::from_secs(2));
     }
+}
+
+fn count_endangered(report: &ClusterReport) -> Option<u64> {
+    report.master_report().map(|master_report| master_report.chunks.all.endangered)
+}
+
+/// Returns what keeps chunks from getting the replicas that they lack.
+fn find_obstacle(report: &ClusterReport) -> Option<ReplicationObstacle> {
+    let master_report =
+        report.master_report().filter(|master| master.chunks.all.below_goal() > 0)?;
+    find_replication_obstacle(report, master_report)
 }
 
 /// Returns the failed checks, with their measurements, that can clear once a previously restarted

@@ -38,7 +38,7 @@ pub fn check_no_witness_abstains(masters: &[&Node], fleet: &mut Fleet) -> Result
         },
         // A master without the HA agent uses no witness.
         Err(AgentQueryError::AgentMissing) => Ok(()),
-        Err(AgentQueryError::Failed(reason)) => {
+        Err(AgentQueryError::Unreachable(reason) | AgentQueryError::Failed(reason)) => {
             Err(format!("{master} does not report the votes: {reason}"))
         }
     })

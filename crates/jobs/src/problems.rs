@@ -2,7 +2,8 @@
 //! returns a [`DataHealthProblem`].
 
 use moosefs::protocol::{
-    ChunkHealthSummary, ChunkserverDisk, ChunkserverInfo, MaintenanceMode, MasterInfo,
+    ChunkHealthSummary, ChunkserverDisk, ChunkserverInfo, DirectoryQuota, MaintenanceMode,
+    MasterInfo, QuotaPressure,
 };
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +57,8 @@ problem_kinds! {
     SpaceLow "space-low",
     SpaceFull "space-full",
     ChunkserverFull "chunkserver-full",
+    QuotaLow "quota-low",
+    QuotaFull "quota-full",
     VolumeCopiesDiffer "drbd-verify-differs",
     BackupFailed "backup-failed",
     BackupOverdue "backup-overdue",
@@ -97,7 +100,7 @@ impl ProblemKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataHealthProblem {
     pub kind: ProblemKind,
-    /// The disk or the job, which distinguishes problems of one kind on one node. Otherwise it is
+    /// The disk, the directory or the job, which distinguishes problems of one kind on one node. Otherwise it is
     /// empty.
     pub item: String,
     pub message: String,
@@ -185,6 +188,22 @@ pub fn check_chunkserver_space(
     let is_full = server.connected && server.total > 0 && !server.accepts_copies();
     (is_full && cluster_used_percent < f64::from(SPACE_CRITICAL_PERCENT))
         .then(|| ProblemKind::ChunkserverFull.with("its chunkserver is full, others are not"))
+}
+
+/// Reports a quota that blocks writes, or soon will.
+pub fn check_quota(quota: &DirectoryQuota) -> Option<DataHealthProblem> {
+    let (resource, pressure) = quota.pressure()?;
+    let (kind, state) = match pressure {
+        QuotaPressure::Full => (ProblemKind::QuotaFull, "is used up: writes fail".to_owned()),
+        QuotaPressure::NearlyFull => (ProblemKind::QuotaLow, "is nearly used up".to_owned()),
+        QuotaPressure::InGrace(seconds) => {
+            let time = format_hours(seconds.into());
+            (ProblemKind::QuotaLow, format!("exceeds its soft limit: writes fail in {time}"))
+        }
+    };
+
+    let path = quota.path.replace(char::is_control, "?");
+    Some(kind.for_item(&path, format!("the {} quota of {path} {state}", resource.as_str())))
 }
 
 /// Reports the blocks that DRBD counts as out of sync although it is connected and both disks are

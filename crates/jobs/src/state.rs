@@ -17,6 +17,9 @@ pub struct JobsState {
     /// The records by [`Job::key`].
     pub records: BTreeMap<String, JobRecord>,
     pub alerts: AlertTracker,
+    /// The alerts about quotas. They have their own field, because a peer with 1.1.0 would discard
+    /// the whole state for an unknown kind in `alerts`.
+    pub quota_alerts: AlertTracker,
     pub pause: ExpiryPause,
 }
 
@@ -30,6 +33,9 @@ impl JobsState {
         }
         if self.alerts.revision < other.alerts.revision {
             self.alerts = other.alerts;
+        }
+        if self.quota_alerts.revision < other.quota_alerts.revision {
+            self.quota_alerts = other.quota_alerts;
         }
         self.pause.merge(other.pause);
     }

@@ -40,7 +40,7 @@ mod testing;
 mod version;
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ pub use loops::{ChunkLoop, FileCheckLoop};
 pub use matrix::{ChunkHealthSummary, ChunkMatrix, RecountProgress};
 pub use metaloggers::MetaloggerInfo;
 pub use missing::{MissingChunk, MissingChunks};
-pub use quotas::{DirectoryQuota, QuotaState, QuotaUsage};
+pub use quotas::{DirectoryQuota, QuotaPressure, QuotaResource, QuotaState, QuotaUsage};
 pub use resolve::InodeLocation;
 use serde::Serialize;
 pub use sessions::{ClientSession, ExportAccessOptions};
@@ -166,7 +166,7 @@ pub struct OptionalStats {
     /// The list of missing chunks. It is queried only if the chunk matrix counts some.
     pub missing: Option<MissingChunks>,
     /// The paths of some files with missing chunks, for display. Bytes that are not printable text
-    /// are replaced.
+    /// are replaced, and a file whose path is unknown is `inode N`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing_files: Vec<String>,
     /// The error messages for the responses that could not be decoded.
@@ -175,6 +175,28 @@ pub struct OptionalStats {
 }
 
 impl OptionalStats {
+    /// Returns the storage classes, or the reason why they are unknown. A master that is too old
+    /// for classes has none.
+    pub fn known_classes(&self) -> Result<&[StorageClass], &str> {
+        self.list_or_error(&self.classes, "SCLASS_INFO")
+    }
+
+    /// Returns the quotas, or the reason why they are unknown.
+    pub fn known_quotas(&self) -> Result<&[DirectoryQuota], &str> {
+        self.list_or_error(&self.quotas, "QUOTA_INFO")
+    }
+
+    fn list_or_error<'a, T>(
+        &'a self,
+        list: &'a Option<Vec<T>>,
+        message_name: &str,
+    ) -> Result<&'a [T], &'a str> {
+        match self.decode_errors.iter().find(|error| error.starts_with(message_name)) {
+            Some(error) => Err(error),
+            None => Ok(list.as_deref().unwrap_or_default()),
+        }
+    }
+
     /// Returns the decoded value, or records the error in `decode_errors` and returns `None`.
     fn ok_or_record<T>(&mut self, decoded: Result<T, ProtocolError>) -> Option<T> {
         decoded.map_err(|e| self.decode_errors.push(e.to_string())).ok()
@@ -279,19 +301,21 @@ impl MasterClient {
             return Ok(());
         }
 
-        let places = Self::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
-        let paths = stats
-            .ok_or_record(places)
-            .into_iter()
-            .flat_map(BTreeMap::into_values)
-            .flatten()
-            .filter_map(|place| match place {
+        let inodes = Vec::from_iter(inodes);
+        let mut places =
+            stats.ok_or_record(Self::resolve_paths(stream, &inodes)).unwrap_or_default();
+        for inode in inodes {
+            let Some(places) = places.remove(&inode) else {
+                stats.missing_files.push(format!("inode {inode}"));
+                continue;
+            };
+            stats.missing_files.extend(places.into_iter().filter_map(|place| match place {
                 InodeLocation::Live(path) => {
                     Some(String::from_utf8_lossy(&path).replace(char::is_control, "?"))
                 }
                 _ => None,
-            });
-        stats.missing_files = paths.collect();
+            }));
+        }
         Ok(())
     }
 

@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
-use moosefs::protocol::InodeLocation;
 use moosefs::protocol::files::{CopyHistogram, FileSystemSession, Inode};
+use moosefs::protocol::{InodeLocation, MasterReport};
 use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::path;
+use crate::inventory::model::Cluster;
 use crate::plural::format_count;
 use crate::report::{self, format};
 use crate::workflow::files::{self, json_with_paths};
@@ -48,9 +49,6 @@ pub struct FileCheckArgs {
     pub compare: bool,
 }
 
-const RESTORE_CHUNKSERVERS_HINT: &str = "`mfsctl status` shows which chunkservers are offline: \
-                                         bring them back first, because their chunks are not lost";
-
 /// A file that cannot be read completely, because chunks are missing.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct DamagedFile {
@@ -68,14 +66,14 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let mut unlisted = 0;
-    let mut missing_in_deleted = 0;
     let Operation { fleet, monitor, interrupt, .. } = &mut operation;
-    let (mut damaged, counts) = files::with_session(&cluster, fleet, |files| {
+    let (mut damaged, counts, master_report) = files::with_session(&cluster, fleet, |files| {
         if paths.is_empty() {
             let (damaged, chunks) = query_damaged_files(files)?;
-            let missing = files.query_master_report()?.chunks.all.missing;
+            let master_report = files.query_master_report()?;
+            let missing = master_report.chunks.all.missing;
             unlisted = if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
-            return Ok((damaged, None));
+            return Ok((damaged, None, master_report));
         }
 
         let entries = files::lookup_paths(files, &paths)?;
@@ -119,10 +117,7 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
             })?;
         }
 
-        if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
-            missing_in_deleted = files.query_master_report()?.chunks.all.missing;
-        }
-        Ok((damaged, Some(sum)))
+        Ok((damaged, Some(sum), files.query_master_report()?))
     })?;
 
     damaged.sort();
@@ -134,17 +129,19 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
         );
         return Err(Error::failed(message)
             .hint("`mfsctl file check /` checks every file now, and lists the affected ones")
-            .hint(RESTORE_CHUNKSERVERS_HINT));
+            .hint(describe_chunkservers(&cluster, &master_report)));
     }
 
     if damaged.is_empty() {
         if counts.is_none() {
-            report::print_message(
-                "the master's last check of all files found no missing chunks; `mfsctl file check \
-                 /` checks every file now",
-            );
+            let result = describe_last_check(&master_report);
+            report::print_message(&format!(
+                "{result}; `mfsctl file check /` checks every file now"
+            ));
         }
-        if missing_in_deleted > 0 {
+
+        let missing_in_deleted = master_report.chunks.all.missing;
+        if missing_in_deleted > 0 && paths.iter().any(|path| path == b"/") {
             report::print_message(&format!(
                 "{} in deleted files: `mfsctl trash list`",
                 format_count(format::format_number(missing_in_deleted), "missing chunk is")
@@ -153,14 +150,43 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
         return Ok(());
     }
 
-    Err(missing_chunks_error(damaged.len()))
+    Err(missing_chunks_error(damaged.len()).hint(describe_chunkservers(&cluster, &master_report)))
+}
+
+/// Describes the master's last check of all files, if no chunk is missing now.
+fn describe_last_check(master_report: &MasterReport) -> &'static str {
+    match &master_report.optional_stats.check_loop {
+        Some(check) if check.ended.is_some() && check.files > 0 => {
+            "no file from the master's last check of all files has missing chunks"
+        }
+        _ => {
+            "the master counts no missing chunks, but has not finished a check of all files since \
+             its start"
+        }
+    }
+}
+
+/// Says whether the missing chunks may be on chunkservers that are offline.
+fn describe_chunkservers(cluster: &Cluster, master_report: &MasterReport) -> String {
+    let offline = master_report.chunkservers.iter().filter(|server| !server.connected);
+    let names = Vec::from_iter(offline.map(|server| cluster.name_at(server.address)));
+
+    if names.is_empty() {
+        "all chunkservers are connected; `mfsctl status` shows whether a disk is out of use"
+            .to_owned()
+    } else {
+        format!(
+            "first bring back {}: chunks on an offline chunkserver are not lost",
+            names.join(", ")
+        )
+    }
 }
 
 /// Returns the error for `file_count` files with missing chunks.
 pub fn missing_chunks_error(file_count: usize) -> Error {
     let message =
         format_count(format::format_number(file_count as u64), "file has") + " missing chunks";
-    Error::failed(message).hint(RESTORE_CHUNKSERVERS_HINT).hint(
+    Error::failed(message).hint(
         "`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` recovers \
          damaged chunks, and discards lost ones",
     )

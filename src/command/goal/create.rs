@@ -8,6 +8,7 @@ use crate::cli::value_args::accept_argument;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::health::preflight::classes;
+use crate::health::replicas::find_shortfall;
 use crate::inventory::value::duration::{HOUR, LONG_TERM};
 use crate::plural::format_count;
 use crate::report;
@@ -31,7 +32,7 @@ use crate::workflow::operation::Operation;
 ///   EC4+1, EC8+1  erasure coding, only for --archive
 ///
 /// It refuses labels that too few chunkservers have, unless you add --accept
-/// storage-classes. Needs an export with the option admin.
+/// storage-classes.
 ///
 /// Exit status: 0 created, 1 failed, 2 wrong labels, or not possible in this
 /// version, 3 the name exists already, chunkservers with its labels are missing, or
@@ -110,7 +111,6 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
     });
 
     files::finish_file_change(&mut operation, created)?;
-    let connected_servers = master_report.chunkservers.iter().filter(|s| s.connected).count();
     let copies = class.keep_on.copies();
     if context.is_json() {
         report::print_json(
@@ -124,16 +124,8 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
         ));
     }
 
-    for places in [Some(&class.keep_on), class.archive.as_ref().map(|a| &a.placement)]
-        .into_iter()
-        .flatten()
-        .filter(|p| p.required_chunkservers() > connected_servers)
-    {
-        report::print_message(&format!(
-            "warning: {places} needs {}, but only {} connected",
-            format_count(places.required_chunkservers(), "chunkserver"),
-            format_count(connected_servers, "is")
-        ));
+    if let Some(shortfall) = find_shortfall(&class.into(), &master_report.chunkservers) {
+        super::warn_of_shortfall(&cluster, &shortfall);
     }
     Ok(())
 }

@@ -4,9 +4,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::StorageClass;
 use moosefs::protocol::files::{CopyHistogram, DirectoryEntry, FileSystemSession, Inode};
 
+use super::{min_copies, shortfall_error};
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::replicas::{Shortfall, ShortfallCause, find_shortfall};
+use crate::health::replication::describe_last_chunk_loop;
 use crate::plural::{format_all, format_count};
 use crate::report::{self, format};
 use crate::workflow::files;
@@ -17,6 +21,8 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause after a count is this many times as long as the count took, so that the master has
 /// most of its time for clients.
 const PAUSE_FACTOR: u32 = 10;
+/// The time without a new replica after which the reason is shown.
+const STALL_NOTICE_DELAY: Duration = Duration::from_secs(30);
 /// How long errors and additional missing chunks are tolerated.
 ///
 /// Replication may take days, during which a failover may happen. The new master loads its
@@ -24,9 +30,15 @@ const PAUSE_FACTOR: u32 = 10;
 /// before.
 const FAILOVER_GRACE_PERIOD: Duration = Duration::from_secs(900);
 
-/// Shows a progress bar until every chunk below `paths` has at least `copies` copies. The wait
-/// survives a failover, and ends with an error if chunks are lost.
-pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8) -> Result<()> {
+/// Shows a progress bar until every chunk below `paths` has the copies of `class`. The wait
+/// survives a failover. It ends with an error if chunks are lost, or if the cluster no longer has
+/// the chunkservers for them.
+pub fn wait_for_copies(
+    operation: &mut Operation,
+    paths: &[Vec<u8>],
+    class: &StorageClass,
+) -> Result<()> {
+    let copies = min_copies(class);
     let entries =
         files::with_operation_session(operation, |files| files::lookup_paths(files, paths))?;
 
@@ -38,6 +50,7 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
     // The smallest number of missing chunks in any count. These chunks are lost, whichever master
     // responds.
     let mut lost = u32::MAX;
+    let mut last_progress_at = Instant::now();
     let required = usize::from(copies);
     loop {
         let started_at = Instant::now();
@@ -73,18 +86,14 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
                 return report_replication_result(total, missing, copies);
             }
 
-            let replicated = total - pending;
-            let note = format!(
-                "{} of {}",
-                format::format_number(u64::from(replicated)),
-                format_count(format::format_number(u64::from(total)), "chunk")
-            );
-            files::show_file_progress(
-                &operation.monitor,
-                &format!("creating {}", format_count(copies, "replica")),
-                f64::from(replicated) / f64::from(total),
-                note,
-            );
+            if last_pending.is_some_and(|last| pending < last) {
+                last_progress_at = Instant::now();
+            }
+            if last_progress_at.elapsed() < STALL_NOTICE_DELAY {
+                show_replication_progress(operation, total - pending, total, copies);
+            } else {
+                show_obstacle(operation, class, pending)?;
+            }
             last_pending = Some(pending);
             lost = lost.min(missing);
             pause = MIN_POLL_INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR);
@@ -107,11 +116,49 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
     }
 }
 
+fn show_replication_progress(operation: &Operation, replicated: u32, total: u32, copies: u8) {
+    let note = format!(
+        "{} of {}",
+        format::format_number(u64::from(replicated)),
+        format_count(format::format_number(u64::from(total)), "chunk")
+    );
+    files::show_file_progress(
+        &operation.monitor,
+        &format!("waiting for {}", format_count(copies, "replica")),
+        f64::from(replicated) / f64::from(total),
+        note,
+    );
+}
+
+/// Shows why the `pending` chunks get no replicas. Fails if waiting cannot help.
+fn show_obstacle(operation: &mut Operation, class: &StorageClass, pending: u32) -> Result<()> {
+    let report = files::with_operation_session(operation, |files| Ok(files.query_master_report()?));
+    let cluster = operation.cluster;
+    let reason = match report {
+        Err(error) => error.message(),
+        Ok(report) => {
+            match find_shortfall(class, &report.chunkservers).filter(Shortfall::lacks_replicas) {
+                None => describe_last_chunk_loop(&report),
+                Some(shortfall) if matches!(shortfall.cause, ShortfallCause::Unavailable(_)) => {
+                    shortfall.explain(&|server| cluster.name_at(server.address))
+                }
+                Some(shortfall) => {
+                    return Err(shortfall_error(cluster, &shortfall, ErrorKind::Incomplete));
+                }
+            }
+        }
+    };
+
+    let chunks = format_count(format::format_number(u64::from(pending)), "more chunk has");
+    operation.monitor.show_waiting(&format!("{chunks} all replicas"), &reason);
+    Ok(())
+}
+
 /// Builds the error for a wait that the operator interrupted. `progress` describes how far the
 /// replication has come.
 fn interrupted_wait_error(progress: &str) -> Error {
     Error::new(ErrorKind::Interrupted, format!("stopped waiting: {progress}"))
-        .hint("the master continues replicating in the background")
+        .hint("the goal stays set; `mfsctl status` shows whether the master creates the replicas")
 }
 
 /// Counts chunks by their number of copies, for the files in `entries` and all files below its
@@ -203,7 +250,8 @@ mod tests {
 
         let context = fake_context(&fake);
         let mut operation = Operation::new(&context, &cluster)?;
-        wait_for_copies(&mut operation, &[b"/a".to_vec()], 2)
+        let class = StorageClass::new("2", moosefs::protocol::ChunkPlacement::parse("2").unwrap());
+        wait_for_copies(&mut operation, &[b"/a".to_vec()], &class)
     }
 
     #[test]

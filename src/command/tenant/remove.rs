@@ -4,6 +4,9 @@
 
 use std::collections::BTreeSet;
 
+use moosefs::protocol::files::{MasterStatus, SNAPSHOT_DIRECTORY};
+use remote::shell::shell_quote;
+
 use super::{draft, nodes_affected_by_tenant};
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
@@ -13,6 +16,7 @@ use crate::health::{clients, tenants};
 use crate::inventory::model::{Cluster, Tenant};
 use crate::playbook;
 use crate::playbook::plan::{self, PlanScope};
+use crate::plural::format_count;
 use crate::report;
 use crate::step::RunOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
@@ -21,14 +25,14 @@ use crate::workflow::inventory_copy::store_edited_inventory_copy;
 use crate::workflow::mounts::wait_for_mounts;
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::operation::Operation;
-use crate::workflow::{change, outcome};
+use crate::workflow::{change, files, outcome};
 
 /// Remove a tenant: its mounts, its export, its entry in the inventory
 ///
 /// The directory and its contents are kept, with goal, trash time and quota. Only
 /// --delete-data deletes the contents. To confirm that, type the name of the
 /// tenant, or in scripts pass it with the flag (--yes is not enough). Deleted files
-/// stay in the trash for their trash time.
+/// stay in the trash for their trash time, and in snapshots until you remove those.
 ///
 /// The entry is removed from the inventory at the end, so the same command finishes
 /// an interrupted run. The removal is refused, before anything changes, if a mount
@@ -102,6 +106,11 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     }
     change::ensure_no_refusal(&operation, &plan)?;
     report::print_message(&operation.render_plan(&plan, false));
+    let snapshots_note = match args.delete_data {
+        Some(_) => describe_remaining_snapshots(&mut operation, tenant)?,
+        None => None,
+    };
+    snapshots_note.iter().for_each(|note| report::print_message(note));
     confirm_tenant_removal(&mut operation, args, tenant)?;
     operation.journal_start()?;
 
@@ -112,7 +121,44 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
         let job = PlaybookJob::new("tenant-remove", &cluster, scope, unmount, new_state)?;
         run::merge_results(&mut results, operation.converge(job)?);
     }
-    finish_tenant_removal(&mut operation, args, tenant, &results)
+    finish_tenant_removal(&mut operation, args, tenant, &results)?;
+
+    snapshots_note.iter().for_each(|note| report::print_message(note));
+    Ok(())
+}
+
+/// Describes the snapshots beside the tenant's directory, which keep its files after a deletion.
+/// Returns `None` if there are none.
+fn describe_remaining_snapshots(
+    operation: &mut Operation,
+    tenant: &Tenant,
+) -> Result<Option<String>> {
+    let (parent, name) = tenant.folder.rsplit_once('/').unwrap_or_default();
+    let directory = format!("{parent}/{SNAPSHOT_DIRECTORY}");
+    let entries = files::with_operation_session(operation, |files| {
+        match files.lookup_path(directory.as_bytes()) {
+            Ok(entry) => Ok(files.list_directories(&[entry.inode])?.concat()),
+            Err(error) if error.status() == Some(MasterStatus::ENOENT) => Ok(Vec::new()),
+            Err(error) => Err(error.into()),
+        }
+    })?;
+
+    let count = entries.iter().filter(|entry| is_snapshot_of(&entry.name, name)).count();
+    Ok((count > 0).then(|| {
+        format!(
+            "the tenant's files stay in {}, without expiry: see `mfsctl snapshot list {}`, and \
+             delete each with `mfsctl snapshot remove PATH`",
+            format_count(count, "snapshot"),
+            shell_quote(&directory)
+        )
+    }))
+}
+
+/// Returns whether mfsctl would give this name to a snapshot of the directory `source`.
+fn is_snapshot_of(snapshot: &[u8], source: &str) -> bool {
+    let Some(rest) = snapshot.strip_prefix(format!("{source}-").as_bytes()) else { return false };
+    let time = rest.strip_prefix(b"auto-").or(rest.strip_prefix(b"kept-")).unwrap_or(rest);
+    time.get(..4).is_some_and(|year| year.iter().all(u8::is_ascii_digit))
 }
 
 /// Builds the error for a name that is not a tenant, with the known names as its hint.
@@ -224,5 +270,19 @@ fn confirm_tenant_removal(
                 format!("remove tenant {} and DELETE EVERYTHING in {}", tenant.name, tenant.folder);
             operation.confirm_by_typing(&tenant.name, Some(given), "--delete-data", &prompt)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_snapshots_of_a_tenant_are_recognised_by_their_names() {
+        for name in ["web-auto-2026-11-24-192000Z", "web-kept-2026-11-24-192000Z", "web-2026-11-24"]
+        {
+            assert!(is_snapshot_of(name.as_bytes(), "web"), "{name}");
+        }
+        assert!(!is_snapshot_of(b"web-shop-auto-2026-11-24-192000Z", "web"));
     }
 }

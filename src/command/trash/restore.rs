@@ -662,8 +662,9 @@ mod tests {
 
     #[test]
     fn file_restored_by_another_operator_counts_as_restored() {
-        let place = [&[0_u8, 0, 0, 8, 0, 0, 0, 7, 0, 0, 0, 3][..], b"a/b"].concat();
-        let mut files = open_scripted_session(&[(537, place)]);
+        let restored = [&[0_u8, 0, 0, 8, 0, 0, 0, 7, 0, 0, 0, 3][..], b"a/b"].concat();
+        let purged = [&[0_u8, 0, 0, 9, 0, 0, 0, 13, 0, 0, 0, 9][..], b"(deleted)"].concat();
+        let mut files = open_scripted_session(&[(537, [restored, purged].concat())]);
         let [a, b, c] = [7, 8, 9]
             .map(|inode| TrashFile { inode: Inode(inode), ..deleted_file(b"/a/b", 0).file });
         let item = |(file, failed)| FileRestore {

@@ -52,6 +52,7 @@ const REQUEST_NAMES: &[(u32, &str)] = &[
     (472, "FUSE_GETEATTR"),
     (474, "FUSE_SETEATTR"),
     (476, "FUSE_QUOTACONTROL"),
+    (486, "FUSE_PATHS"),
     (500, "CSERV_LIST"),
     (506, "CHART_DATA"),
     (508, "SESSION_LIST"),

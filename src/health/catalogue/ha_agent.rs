@@ -57,7 +57,7 @@ super::entries! {
          minutes.";
     TAKEOVER_UNASKED: Critical "takeover-unasked", "the state of a master's HA agent is unknown",
         "mfsctl cannot tell what this master is doing, or whether it would take over.",
-        "Check that the node is up. If its HA agent is missing or too old: `mfsctl provision \
+        "If its HA agent is missing or too old: `mfsctl provision \
          --limit NODE --only takeover,serving,standby`.";
     STATE_UNREADABLE: Critical "state-unreadable",
         "the HA agent cannot read one of its state files",
@@ -147,14 +147,12 @@ super::entries! {
     WITNESS_SILENT: Warning "witness-silent", "witnesses do not answer",
         "If more witnesses fail, quorum is lost.",
         "`mfsctl provision --only witnesses` starts the witnesses. If some still do not answer \
-         (`mfsctl ha status` names them), check the network and the firewalls, and see `journalctl \
-         -t mfs-witness` on those nodes.";
+         (`mfsctl ha status` names them), `mfsctl doctor` tests the network and the firewalls.";
     WITNESS_MAJORITY_LOST: Critical "witness-majority-lost",
         "quorum is lost: too few witnesses answer",
         "If a master loses its peer now, it stops serving and waits for a quorum.",
         "`mfsctl provision --only witnesses` starts the witnesses. If some still do not answer \
-         (`mfsctl ha status` names them), check the network and the firewalls, and see `journalctl \
-         -t mfs-witness` on those nodes.";
+         (`mfsctl ha status` names them), `mfsctl doctor` tests the network and the firewalls.";
     NEW_CHUNKS_UNTOLD: Warning "new-chunks-untold",
         "a chunkserver cannot report whether it has a new chunk",
         "If mfsmaster dies while a client creates a new chunk, that write fails after two minutes \

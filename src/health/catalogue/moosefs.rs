@@ -10,6 +10,11 @@ super::entries! {
         "the MooseFS master answers, but does not serve",
         "The file system hangs.",
         "See `mfsctl logs masters --unit master`.";
+    MASTER_ANSWER_UNREAD: Notice "master-answer-unread",
+        "a part of the master's answer could not be decoded",
+        "The storage classes, the quotas or the results of the master's checks are not known, so \
+         problems with them are not reported.",
+        "Use a release of mfsctl that supports this MooseFS.";
     MASTER_LINE: Warning "master-line",
         "the master's MooseFS version line differs from the inventory",
         "mfsctl selects packages, settings and repositories from the inventory, so the next \
@@ -20,7 +25,7 @@ super::entries! {
         "the MooseFS release lacks known security fixes",
         "Whoever can reach MooseFS's ports may be able to exploit known faults, unless your \
          distribution has backported the fixes.",
-        "Upgrade to MooseFS 4.59.2 or later, or allow its ports only from trusted machines \
+        "Upgrade to MooseFS 4.59.3 or later, or allow its ports only from trusted machines \
          (`mfsctl docs systems#security-fixes`).";
     CHUNKSERVER_AWAY: Critical "chunkserver-away", "a chunkserver is offline",
         "Its chunks have one replica fewer. Chunks with goal 1 are missing.",
@@ -33,8 +38,8 @@ super::entries! {
     CHUNKSERVER_NEVER_SEEN: Critical "chunkserver-never-seen",
         "a chunkserver in the inventory is unknown to the master",
         "Its space is not used. It never connected, or the master refuses it.",
-        "See the chunkserver's log. Also check the master's log for `access denied` (AUTH_CODE) or \
-         a different metadata id.";
+        "Run `mfsctl doctor`: it tests the network between the chunkserver and the master, and the \
+         chunkserver's settings.";
     CHUNKSERVER_STRANGE: Notice "chunkserver-strange", "a chunkserver is not in the inventory",
         "mfsctl does not provision, upgrade or monitor it.",
         "If the chunkserver is permanently gone, or its address has changed: `mfsctl node remove \
@@ -117,8 +122,8 @@ super::entries! {
          only resized: `systemctl restart moosefs-chunkserver` on the node.";
     DISK_ERROR: Warning "disk-error", "a disk had an I/O error",
         "After a few more errors, the chunkserver stops using the disk.",
-        "After a power cut, run `mfsctl file repair --all`. Otherwise check the disk (kernel log, \
-         SMART). If it is healthy, `systemctl restart moosefs-chunkserver` on the node clears the \
+        "Check the disk (kernel log, SMART). If it is failing, replace it (`mfsctl docs failing \
+         disk`). If it is healthy, `systemctl restart moosefs-chunkserver` on the node clears the \
          error.";
     DISK_BUSY: Notice "disk-busy", "a disk is being scanned or emptied",
         "Not all of its chunks are available yet, or they are being moved.",
@@ -156,12 +161,23 @@ super::entries! {
     CHUNKSERVER_FULL: Warning "chunkserver-full", "a chunkserver is full, and others are not",
         "The chunkserver accepts no more replicas. If a storage class requires it, new files \
          cannot be written, or get too few replicas.",
-        "Wait for the master to rebalance the chunks. If the chunkserver stays full, add a disk to \
-         it, or add a chunkserver with the same labels.";
+        "If other files than chunks fill its disks (`du -xsh DISK/*` on NODE), remove them. \
+         Otherwise the master moves chunks away. If the chunkserver stays full, add a disk to it, \
+         or add a chunkserver with the same labels.";
+    QUOTA_FULL: Warning "quota-full", "a quota blocks writes",
+        "Programs that write below the directory get EDQUOT. Every write needs room for a whole \
+         chunk, so a limit on the size is reached 64 MiB early.",
+        "Delete files there, or raise the limit with `mfsctl quota set`. For a tenant, raise its \
+         `quota` in the inventory, and run `mfsctl tenant add NAME`.";
+    QUOTA_LOW: Warning "quota-low", "a quota will soon block writes",
+        "Less than a tenth of a hard limit is left, or the grace period of a soft limit runs.",
+        "Delete files there, or raise the limit with `mfsctl quota set`. For a tenant, raise its \
+         `quota` in the inventory, and run `mfsctl tenant add NAME`.";
     CLASS_UNFULFILLED: Warning "class-unfulfilled",
-        "chunkservers with the labels of a storage class are missing",
+        "the chunkservers do not fit a storage class",
         "Replicas are not separated as the class requires. In strict mode they are not created at \
-         all, and new files cannot be written.",
+         all, and new files cannot be written. With too few chunkservers for erasure coding, files \
+         keep their full replicas.",
         "Assign these labels to chunkservers (LABELS under their `chunkserver` in the inventory, \
          then `mfsctl provision`). Or change the class of the files: `mfsctl class set CLASS PATH \
          --recursive`.";
@@ -177,11 +193,12 @@ super::entries! {
          check, and recovers damaged replicas.";
     CHUNKS_ENDANGERED: Warning "chunks-endangered", "some chunks have only one replica left",
         "One more disk failure can destroy these chunks.",
-        "Bring missing chunkservers back, and do not stop any others. New replicas are created \
-         automatically.";
+        "Bring missing chunkservers back, and do not stop any others. The finding says whether \
+         the master can create new replicas.";
     CHUNKS_UNDERGOAL: Warning "chunks-undergoal", "some chunks have fewer replicas than their goal",
         "These chunks have less redundancy than configured.",
-        "Bring missing chunkservers back, or wait: new replicas are created automatically.";
+        "Bring missing chunkservers back. The finding says whether the master can create new \
+         replicas.";
     CHUNKS_SINGLE: Notice "chunks-single", "some files have only one replica",
         "These files cannot be read while their chunkserver is down, even for planned maintenance.",
         "If these files matter, give them a goal of 2 or more (`mfsctl goal set 2 PATH \

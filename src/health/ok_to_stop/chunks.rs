@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{CheckResult, StopImpact, StopRequest, join_or_none};
 use crate::health::copy_loss::{self, CopyLoss};
-use crate::health::preflight::CheckName;
-use crate::health::repair::incomplete_chunks_fix;
+use crate::health::preflight::{CheckName, classes};
+use crate::health::replication::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::model::NodeRole;
 use crate::plural::{format_all, format_count};
@@ -96,7 +96,7 @@ pub(super) fn check_chunkserver_stop(
         && !stopping.is_empty();
 
     let mut results = vec![
-        check_chunks_before_stop(master_report, is_down).with_name(CheckName::Chunks),
+        check_chunks_before_stop(report, master_report, is_down).with_name(CheckName::Chunks),
         check_other_chunkservers_connected(report, request).with_name(CheckName::OtherChunkservers),
     ];
     // A chunkserver that an operator has put into maintenance mode may be stopped at any moment.
@@ -117,7 +117,11 @@ pub(super) fn check_chunkserver_stop(
 
 /// Checks that no chunk is missing, endangered or below its goal before the stop. If the affected
 /// chunkservers are already down (`is_down`), only missing chunks count.
-fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> CheckResult {
+fn check_chunks_before_stop(
+    report: &ClusterReport,
+    master_report: &MasterReport,
+    is_down: bool,
+) -> CheckResult {
     let totals = &master_report.chunks.all;
     let expected = "0 missing, endangered or under goal";
     if !master_report.chunks.progress.is_settled() {
@@ -142,7 +146,7 @@ fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> Chec
             totals.below_goal() == 0,
             measured,
             expected,
-            incomplete_chunks_fix(&master_report.chunks),
+            incomplete_chunks_fix(report),
         )
     }
 }
@@ -223,8 +227,13 @@ fn check_chunkservers_remain(
     remaining: &[ChunkserverInfo],
 ) -> CheckResult {
     let count = remaining.iter().filter(|s| s.connected).count();
+    let known_classes = match master_report.optional_stats.known_classes() {
+        Ok(known) => known,
+        Err(reason) => return classes::unknown_classes(reason),
+    };
+
     let losses = copy_loss::losses_from_chunkserver_change(
-        master_report.optional_stats.classes.as_deref().unwrap_or_default(),
+        known_classes,
         &master_report.chunkservers,
         remaining,
     );

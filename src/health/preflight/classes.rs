@@ -26,6 +26,14 @@ pub fn check_no_copy_loss(losses: &[CopyLoss]) -> CheckResult {
     .with_name(STORAGE_CLASSES_CHECK)
 }
 
+/// Returns the failed check for a master whose storage classes could not be decoded.
+pub fn unknown_classes(reason: &str) -> CheckResult {
+    let measured = format!("the storage classes are not known: {reason}");
+    let fix = "use a release of mfsctl that supports this MooseFS";
+    CheckResult::new(false, measured, "the master's storage classes", fix)
+        .with_name(STORAGE_CLASSES_CHECK)
+}
+
 /// Checks that chunkservers have the labels of a new storage class, and that no word such as `SSD`
 /// was mistaken for a single label.
 pub fn check_new_class_labels(class: &StorageClass, servers: &[ChunkserverInfo]) -> CheckResult {

@@ -9,7 +9,7 @@ use super::{CheckName, CheckResult, classes, join_or_none};
 use crate::fact::HostFacts;
 use crate::health::copy_loss::{self, CopyLoss};
 use crate::health::local::configured_disk_paths;
-use crate::health::repair::incomplete_chunks_fix;
+use crate::health::replication::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::layout::chunkserver::Chunkserver;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -327,7 +327,10 @@ fn check_others_not_in_maintenance(
 
 /// Checks that the master has finished counting, and that no chunk is missing, endangered or below
 /// its goal.
-fn check_chunks_fully_replicated(_: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+fn check_chunks_fully_replicated(
+    context: &RemovalContext,
+    master_report: &MasterReport,
+) -> CheckResult {
     let all = &master_report.chunks.all;
     let settled = master_report.chunks.progress.is_settled();
     let measured = format!(
@@ -336,7 +339,7 @@ fn check_chunks_fully_replicated(_: &RemovalContext, master_report: &MasterRepor
     );
     let measured = if settled { measured } else { format!("{measured}, still counting") };
     let passed = settled && all.below_goal() == 0;
-    CheckResult::new(passed, measured, "0, 0, 0", incomplete_chunks_fix(&master_report.chunks))
+    CheckResult::new(passed, measured, "0, 0, 0", incomplete_chunks_fix(context.report))
 }
 
 /// Checks that every directory in the node's mfshdd.cfg is in the inventory. Setting the removal
@@ -412,6 +415,10 @@ fn check_enough_chunkservers(
 /// Checks that no copies would end up on chunkservers without the labels of their class. The
 /// operator may accept this, because the number of copies stays the same.
 fn check_labels_remain(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+    if let Err(reason) = master_report.optional_stats.known_classes() {
+        return classes::unknown_classes(reason);
+    }
+
     let losses: Vec<CopyLoss> = context
         .copy_losses(master_report)
         .into_iter()

@@ -5,6 +5,7 @@ use ::moosefs::protocol::{ChunkserverInfo, ChunkserverLoad, MaintenanceMode};
 use jobs::problems;
 
 use super::super::catalogue::moosefs;
+use super::super::replication::end_maintenance_commands;
 use super::super::{ChunkserverView, ClusterReport, Findings};
 use super::identity;
 use super::shared::definition_of;
@@ -61,16 +62,15 @@ fn check_chunkserver_connected(
         return;
     }
 
-    let remedy = match server.is_running() {
-        // The daemon runs, so the master must be rejecting it.
-        Some(true) => &moosefs::CHUNKSERVER_NEVER_SEEN,
-        _ if *definition == moosefs::CHUNKSERVER_AWAY_PLANNED => definition,
-        _ => &moosefs::CHUNKSERVER_AWAY,
+    let (remedy, detail) = match server.is_running() {
+        Some(true) => (&moosefs::CHUNKSERVER_NEVER_SEEN, ", although its daemon runs"),
+        _ if *definition == moosefs::CHUNKSERVER_AWAY_PLANNED => (definition, ""),
+        _ => (&moosefs::CHUNKSERVER_AWAY, ""),
     };
     findings.add_with_fix(
         definition,
         &node.name,
-        prefix + &message,
+        prefix + &message + detail,
         expected,
         remedy.fix_for_node(&node.name),
     );
@@ -169,30 +169,6 @@ pub fn check_chunkserver_versions(report: &ClusterReport, findings: &mut Finding
             );
         }
     }
-}
-
-/// Returns the commands that end the maintenance mode of these chunkservers. mfsctl only handles
-/// those in the inventory; the others need `mfscli`.
-pub(super) fn end_maintenance_commands<'a>(
-    report: &ClusterReport,
-    servers: impl Iterator<Item = &'a ChunkserverInfo>,
-) -> String {
-    let mut managed = Vec::new();
-    let mut unmanaged = Vec::new();
-    for server in servers {
-        let name = report.name_of(server.address);
-        match report.node(&name) {
-            Some(_) if managed.contains(&name) => {}
-            Some(_) => managed.push(name),
-            None => unmanaged.push(format!(
-                "`mfscli -H {} -CM0/{}/{}` on a master",
-                report.vip, server.registered_address, server.port
-            )),
-        }
-    }
-    let mfsctl_command =
-        (!managed.is_empty()).then(|| format!("`mfsctl maintenance off {}`", managed.join(" ")));
-    mfsctl_command.into_iter().chain(unmanaged).collect::<Vec<_>>().join("; ")
 }
 
 /// Reports chunkservers in maintenance mode, including the temporary mode that follows a clean

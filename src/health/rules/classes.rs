@@ -1,24 +1,30 @@
 //! The health rule for storage classes, [`check_storage_classes`].
 
-use ::moosefs::protocol::{ChunkserverInfo, StorageClass};
+use ::moosefs::protocol::ChunkserverInfo;
 
 use super::super::catalogue::moosefs;
+use super::super::replicas::{ALL_LABELS, find_shortfall};
 use super::super::{CLUSTER, ClusterReport, Findings, Severity, copy_loss};
 use crate::inventory::daemon;
 use crate::plural::format_count;
 
-/// The labels assumed for a disconnected chunkserver that is not in the inventory. The master only
-/// reports the labels of connected ones.
-const ALL_LABELS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
-
 /// Reports storage classes in use for which chunkservers with the required labels are missing. It
-/// is only a notice if such chunkservers exist but cannot take copies at the moment.
+/// is only a notice if such chunkservers exist but cannot take copies at the moment, or if files
+/// keep their full replicas instead of being erasure-coded.
+///
+/// The rule for chunks reports a class that just needs more chunkservers.
 pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
     let Some(master_report) = report.master_report() else { return };
     let expected = "chunkservers with the labels of each storage class";
     let current = &master_report.chunkservers;
+    let name = |server: &ChunkserverInfo| report.chunkserver_name(server);
     let all_available = chunkservers_at_best(report, false);
     let with_inventory_labels = chunkservers_at_best(report, true);
+    let with_known_labels =
+        Vec::from_iter(current.iter().zip(&all_available).map(|(server, best)| ChunkserverInfo {
+            labels: best.labels.clone(),
+            ..server.clone()
+        }));
     let used =
         || master_report.optional_stats.classes.iter().flatten().filter(|class| class.is_used());
     for class in used() {
@@ -36,28 +42,22 @@ pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
                 expected,
                 fix,
             );
-        } else if let Some(loss) = copy_loss::loss_from_class_labels(class, current) {
-            let names = name_needed_chunkservers(report, class, current, &all_available);
-            let message = format!("storage class {loss}, until {names} can accept replicas again");
-            findings.add_with_fix(
-                &moosefs::CLASS_UNFULFILLED,
-                CLUSTER,
-                message,
-                expected,
-                format!("bring {names} back, or free up disk space"),
-            );
+        } else if let Some(shortfall) = find_shortfall(class, &with_known_labels)
+            && (shortfall.is_erasure_coding()
+                || copy_loss::loss_from_class_labels(class, current).is_some())
+        {
+            let (message, fix) = (shortfall.describe(&name), shortfall.remedy(&name));
+            findings.add_with_fix(&moosefs::CLASS_UNFULFILLED, CLUSTER, message, expected, fix);
             findings.cap_last_severity(Severity::Notice);
         }
     }
 
-    findings.add_ok_if_none(
-        CLUSTER,
-        format!(
-            "{} in use, with enough chunkservers",
-            format_count(used().count(), "storage class")
-        ),
-        expected,
-    );
+    let is_fulfilled = |class| find_shortfall(class, current).is_none();
+    if master_report.optional_stats.known_classes().is_ok() && used().all(is_fulfilled) {
+        let classes = format_count(used().count(), "storage class");
+        let message = format!("{classes} in use, with enough chunkservers");
+        findings.add_ok_if_none(CLUSTER, message, expected);
+    }
 }
 
 /// Returns all chunkservers as if each were connected and had free space. Disconnected ones get
@@ -79,27 +79,6 @@ fn chunkservers_at_best(
         ChunkserverInfo { labels, ..server.as_connected_and_empty() }
     };
     servers.iter().map(ready).collect()
-}
-
-/// Returns the names, joined with commas, of the chunkservers that take no copies now but would
-/// improve the placement of `class`.
-fn name_needed_chunkservers(
-    report: &ClusterReport,
-    class: &StorageClass,
-    current: &[ChunkserverInfo],
-    all_available: &[ChunkserverInfo],
-) -> String {
-    let names = all_available
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| !current[*index].accepts_copies())
-        .filter_map(|(index, server)| {
-            let mut candidate = current.to_vec();
-            candidate[index] = server.clone();
-            (class.fit_by_phase(&candidate) != class.fit_by_phase(current))
-                .then(|| report.chunkserver_name(server))
-        });
-    names.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -145,15 +124,12 @@ mod tests {
         away.labels = String::new();
 
         let (severity, message, fix) = faults(&report);
-        assert_eq!(
-            (severity, fix.as_str()),
-            (Severity::Notice, "bring node5 back, or free up disk space")
-        );
-        assert!(message.ends_with("until node5 can accept replicas again"), "{message}");
+        assert_eq!((severity, fix.as_str()), (Severity::Notice, "bring node5 back"));
+        assert!(message.ends_with("but node5 is offline"), "{message}");
 
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes =
             [LabelMode::Strict; 4];
-        assert!(faults(&report).1.contains("1 instead of 2 replicas"));
+        assert!(faults(&report).1.ends_with("but node5 is offline"));
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].files = 0;
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].exact = 0;
         assert_eq!(faults(&report).0, Severity::Ok, "nothing uses it");

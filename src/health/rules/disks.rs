@@ -1,7 +1,8 @@
 //! Health rules for the chunkservers' disks ([`check_chunkserver_disks`]) and the space on them
 //! ([`check_cluster_space`]).
 
-use ::moosefs::protocol::ChunkserverDisk;
+use ::moosefs::protocol::files::CHUNK_SIZE;
+use ::moosefs::protocol::{ChunkserverDisk, ChunkserverInfo};
 use jobs::problems::{self, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT};
 
 use remote::shell::shell_quote;
@@ -69,9 +70,12 @@ fn check_disk_state(
         let fix = report.advice_for_disk(node, &disk.path, damaged_disk_fix(report, node, disk));
         findings.add_with_fix(definition, &node.name, problem.message, ALL_DISKS_OK, fix);
     } else if let Some(error) = disk.last_error {
+        let time = jiff::Timestamp::from_second(error.time.into()).unwrap_or_default();
         let message = format!(
-            "disk {} had an I/O error at {} (seconds since 1970) on chunk {:016X}",
-            disk.path, error.time, error.chunk
+            "disk {} had an I/O error at {}, on chunk {:016X}",
+            disk.path,
+            time.strftime("%F %R UTC"),
+            error.chunk
         );
         let fix = moosefs::DISK_ERROR.fix_for_node(&node.name) + restart_caveat(report);
         let fix = report.advice_for_disk(node, &disk.path, &fix);
@@ -115,7 +119,8 @@ fn damaged_disk_fix(
          this version does not start while a disk cannot be used, unless that disk is commented \
          out in mfshdd.cfg"
     } else {
-        "see the chunkserver's log; replace the disk, or repair it and restart the chunkserver"
+        "see the chunkserver's log; replace the disk (`mfsctl docs disk died`), or repair it and \
+         run `systemctl restart moosefs-chunkserver` on the node"
     }
 }
 
@@ -247,12 +252,22 @@ pub fn check_cluster_space(report: &ClusterReport, findings: &mut Findings) {
 
     for server in &master_report.chunkservers {
         if let Some(problem) = problems::check_chunkserver_space(server, used) {
-            findings.add(
-                definition_of(problem.kind),
-                &report.name_of(server.address),
-                problem.message,
-                "more than 1 % free",
-            );
+            let name = report.name_of(server.address);
+            let definition = definition_of(problem.kind);
+            let fix = if is_filled_by_other_files(server) {
+                format!(
+                    "its chunks cannot account for the used space: remove the other files from its \
+                     disks (`du -xsh DISK/*` on {name} shows them)"
+                )
+            } else {
+                definition.fix_for_node(&name)
+            };
+            findings.add_with_fix(definition, &name, problem.message, "more than 1 % free", fix);
         }
     }
+}
+
+/// Returns whether most of the used space would remain even if all chunks had the maximum size.
+fn is_filled_by_other_files(server: &ChunkserverInfo) -> bool {
+    u64::from(server.chunks) * CHUNK_SIZE < server.used / 2
 }

@@ -11,6 +11,7 @@ use super::super::quorum_wait::QUORUM_WAIT_FIX;
 use super::super::{
     ClusterReport, Findings, HaAgentView, NodeView, Severity, older_data, rejected_config, rollback,
 };
+use super::witnesses::witness_minority;
 use crate::fact::drbd_status::DrbdResourceRole;
 use crate::fact::ha_report::{
     PromotionObstacle, REJECTED_SETTINGS_KIND, RollbackExtent, TimedSuspension,
@@ -224,12 +225,10 @@ fn check_agent_health(node: &NodeView, agent: &HaAgentView, findings: &mut Findi
         .iter()
         .cloned()
         .partition(|obstacle| obstacle.kind == REJECTED_SETTINGS_KIND);
-    if !obstacles.is_empty() {
-        add_unready_standby_finding(&node.name, &obstacles, findings);
-        return;
-    }
+    let lacks_quorum = witness_minority(node).is_some();
+    add_unready_standby_finding(&node.name, &obstacles, lacks_quorum, findings);
     // Settings that mfsmaster rejects have a rule of their own.
-    if !rejections.is_empty() {
+    if !obstacles.is_empty() || !rejections.is_empty() {
         return;
     }
 
@@ -294,11 +293,19 @@ pub fn unhealthy_agent_fix(node: &str, reason: Option<UnhealthyReason>) -> Strin
 }
 
 /// Adds the finding that a healthy standby could not be promoted because of these obstacles.
+/// `is_quorum_reported` omits the lack of votes, which then has a finding of its own.
 pub fn add_unready_standby_finding(
     node: &str,
     obstacles: &[PromotionObstacle],
+    is_quorum_reported: bool,
     findings: &mut Findings,
 ) {
+    let unreported = obstacles.iter().filter(|o| !(is_quorum_reported && o.kind == "votes"));
+    let obstacles = &Vec::from_iter(unreported.cloned());
+    if obstacles.is_empty() {
+        return;
+    }
+
     let message = format!("not ready to take over: {}", join_obstacle_reasons(obstacles));
     findings.add_with_fix(
         &ha_agent::STANDBY_UNREADY,

@@ -25,6 +25,10 @@ pub fn check_master_answers(report: &ClusterReport, findings: &mut Findings) {
                     "a serving master",
                 );
             }
+
+            for error in &report.optional_stats.decode_errors {
+                findings.add(&moosefs::MASTER_ANSWER_UNREAD, CLUSTER, error, "a known format");
+            }
         }
         MasterQueryResult::Silent { reason } => {
             // The master may be healthy, but neither sshd's forwarding nor bash on the nodes can

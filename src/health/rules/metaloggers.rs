@@ -61,9 +61,6 @@ pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findin
                 expected,
                 finish_restore_fix,
             );
-        } else if !node.reachable {
-            let fix = "bring the node back: its metalogger then connects automatically";
-            findings.add_with_fix(&moosefs::METALOGGER_AWAY, &node.name, message, expected, fix);
         } else {
             findings.add(&moosefs::METALOGGER_AWAY, &node.name, message, expected);
         }

@@ -22,8 +22,8 @@ pub fn check_nodes_reachable(report: &ClusterReport, findings: &mut Findings) {
         let reason = node.unreachable_reason.as_deref().unwrap_or("no reason known");
         let default_fix = || {
             format!(
-                "check that {} is up and reachable over ssh; until then its state is not known",
-                node.address
+                "check that {} ({}) is powered on and reachable over ssh",
+                node.name, node.address
             )
         };
 

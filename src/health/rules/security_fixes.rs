@@ -8,7 +8,7 @@ use super::super::{CLUSTER, ClusterReport, Findings};
 
 /// The releases whose entries in MooseFS's `NEWS` have security fixes, oldest first. Those of
 /// MooseFS 4 were not released for 3.0, from which its code derives.
-const SECURITY_RELEASES: [ReleaseVersion; 4] = [
+const SECURITY_RELEASES: [ReleaseVersion; 5] = [
     // JavaScript injection in the web monitor.
     ReleaseVersion::new(3, 0, 118),
     // The daemons kept root's supplementary groups.
@@ -17,6 +17,8 @@ const SECURITY_RELEASES: [ReleaseVersion; 4] = [
     ReleaseVersion::new(4, 59, 0),
     // An out-of-bounds read in the chunkserver.
     ReleaseVersion::new(4, 59, 1),
+    // An overflow in the master, which needs no login.
+    ReleaseVersion::new(4, 59, 3),
 ];
 
 /// Reports if the master or a chunkserver runs a release that lacks known security fixes.
@@ -63,15 +65,15 @@ mod tests {
     #[test]
     fn the_oldest_daemon_decides_which_fixes_are_missing() {
         let [debian_13, almost, fixed] =
-            [(57, 5), (59, 0), (59, 1)].map(|(minor, patch)| ReleaseVersion::new(4, minor, patch));
+            [(57, 5), (59, 2), (59, 3)].map(|(minor, patch)| ReleaseVersion::new(4, minor, patch));
 
         assert_eq!(
             notice(debian_13, debian_13).unwrap(),
-            "MooseFS 4.57.5 lacks the security fixes of 4.58.3, 4.59.0, 4.59.1"
+            "MooseFS 4.57.5 lacks the security fixes of 4.58.3, 4.59.0, 4.59.1, 4.59.3"
         );
         assert_eq!(
             notice(fixed, almost).unwrap(),
-            "MooseFS 4.59.0 lacks the security fixes of 4.59.1"
+            "MooseFS 4.59.2 lacks the security fixes of 4.59.3"
         );
         assert_eq!(notice(fixed, fixed), None);
     }

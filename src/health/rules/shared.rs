@@ -20,6 +20,8 @@ pub fn definition_of(kind: ProblemKind) -> CatalogueEntry {
         ProblemKind::SpaceLow => &moosefs::SPACE_LOW,
         ProblemKind::SpaceFull => &moosefs::SPACE_FULL,
         ProblemKind::ChunkserverFull => &moosefs::CHUNKSERVER_FULL,
+        ProblemKind::QuotaLow => &moosefs::QUOTA_LOW,
+        ProblemKind::QuotaFull => &moosefs::QUOTA_FULL,
         ProblemKind::VolumeCopiesDiffer => &pair::DRBD_VERIFY_DIFFERS,
         ProblemKind::BackupFailed => &scheduler::BACKUP_FAILED,
         ProblemKind::BackupOverdue => &scheduler::BACKUP_OVERDUE,

@@ -2,8 +2,8 @@
 
 use super::super::catalogue::ha_agent;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
-use super::failover::reachable_masters;
 use crate::inventory::layout::high_availability::WITNESS_SOCKET;
+use crate::inventory::model::NodeRole;
 use crate::plural::format_count;
 
 /// Returns whether a witness's vote service is installed but not running.
@@ -12,11 +12,11 @@ pub fn is_vote_service_stopped(witness: &NodeView) -> bool {
     socket.exists() && !socket.is_active()
 }
 
-/// Reports stopped vote services, an active master that reaches no majority of the witnesses, and
+/// Reports stopped vote services, a master that reaches no majority of the witnesses, and
 /// fewer than three witnesses.
 pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
     check_witness_services(report, findings);
-    check_active_master_reaches_quorum(report, findings);
+    check_masters_reach_quorum(report, findings);
     check_witness_count(report, findings);
 }
 
@@ -37,43 +37,31 @@ fn check_witness_services(report: &ClusterReport, findings: &mut Findings) {
     }
 }
 
-/// Reports an active master that reaches no majority of the witnesses.
-fn check_active_master_reaches_quorum(report: &ClusterReport, findings: &mut Findings) {
-    // Witnesses that a standby cannot reach appear among the obstacles to its promotion.
-    for node in reachable_masters(report).filter(|n| n.is_primary() == Some(true)) {
-        let Some((answering, total)) = node.facts.ha_agent.witnesses else { continue };
-        let reaches_majority = answering * 2 > total;
-        if reaches_majority {
-            continue;
-        }
+/// Returns how many witnesses have recently answered a master, and how many there are, if that is no
+/// majority.
+pub fn witness_minority(master: &NodeView) -> Option<(u64, u64)> {
+    master
+        .facts
+        .ha_agent
+        .witnesses
+        .filter(|(answering, total)| *total > 0 && answering * 2 <= *total)
+}
 
+/// Reports each master that reaches no majority of the witnesses.
+fn check_masters_reach_quorum(report: &ClusterReport, findings: &mut Findings) {
+    for node in report.with_role(NodeRole::Master).filter(|node| node.reachable) {
+        let Some((answering, total)) = witness_minority(node) else { continue };
+        let message = format!(
+            "{answering} of {}, no quorum: without its peer, this master cannot serve",
+            format_count(total, "witness answers")
+        );
+
+        let mut fix = ha_agent::WITNESS_MAJORITY_LOST.fix_for_node(&node.name);
         if node.facts.ha_agent.majority_in_doubt {
-            let message = format!(
-                "{answering} of {} answered this master in time",
-                format_count(total, "witness")
-            );
-            let fix = "check again in two minutes, after the master has queried the witnesses \
-                       again";
-            findings.add_with_fix(
-                &ha_agent::WITNESS_SILENT,
-                &node.name,
-                message,
-                "all answer",
-                fix,
-            );
-        } else {
-            let message = format!(
-                "{answering} of {}, no quorum: if this master loses its peer \
-                 now, it stops serving and waits for a quorum",
-                format_count(total, "witness answers")
-            );
-            findings.add(
-                &ha_agent::WITNESS_MAJORITY_LOST,
-                &node.name,
-                message,
-                "enough witnesses for quorum",
-            );
+            fix += "; if they were only slow, this clears within two minutes";
         }
+        let expected = "enough witnesses for quorum";
+        findings.add_with_fix(&ha_agent::WITNESS_MAJORITY_LOST, &node.name, message, expected, fix);
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
 use crate::fact::release::{self, ReleaseFacts};
 use crate::fact::system::OsRelease;
 use crate::health::preflight::{CheckName, CheckResult};
-use crate::health::repair::incomplete_chunks_fix;
+use crate::health::replication::incomplete_chunks_fix;
 use crate::inventory::model::{Node, NodeRole};
 use crate::plural::format_count;
 use crate::step;
@@ -443,9 +443,7 @@ fn check_chunks_safe(context: &UpgradeContext) -> CheckResult {
         faults,
         ok_message,
         "0 missing, 0 endangered, 0 under goal, counted twice",
-        context.master_report().map_or("see `mfsctl status`", |master_report| {
-            incomplete_chunks_fix(&master_report.chunks)
-        }),
+        &incomplete_chunks_fix(context.report),
     )
 }
 

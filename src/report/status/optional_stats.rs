@@ -2,13 +2,14 @@
 //! own checks. The entry point is [`render_optional_stats`].
 
 use moosefs::protocol::{
-    ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, MissingChunks, OptionalStats,
-    QuotaUsage, StorageClass,
+    ChunkMatrix, DirectoryQuota, MasterReport, MissingChunks, OptionalStats, QuotaUsage,
+    StorageClass,
 };
 
 use super::storage::{render_usage_bar, usage_tone};
 use super::{TableCell, dash_cell, format_time_ago, text_cell};
 use crate::health::ClusterReport;
+use crate::report::files::{class_fulfillment_cell, quota_state_cell};
 use crate::report::format::{format_bytes, format_duration, format_number, wrap_paragraph};
 use crate::report::table::{CellTone, named_row, render_table_within};
 
@@ -33,9 +34,10 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
         let used = classes
             .iter()
             .filter(|c| c.files > 0 || c.directories > 0 || c.under + c.exact + c.over > 0);
-        let rows: Vec<Vec<TableCell>> = used.map(storage_class_row).collect();
+        let rows: Vec<Vec<TableCell>> =
+            used.map(|class| storage_class_row(class, master)).collect();
         let headers =
-            ["class", "replicas", "achievable", "files", "directories", "under", "exact", "over"];
+            ["class", "replicas", "chunkservers", "files", "directories", "under", "exact", "over"];
         out += &table("Storage classes in use", &headers, &rows);
     }
 
@@ -51,24 +53,18 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
     out + "\n" + &render_master_checks(&master.optional_stats, report.observed_at, wrap_width)
 }
 
-/// Returns the row of one storage class: its replicas, whether they are achievable, and its usage.
-fn storage_class_row(class: &StorageClass) -> Vec<TableCell> {
+/// Returns the row of one storage class: its replicas, whether the chunkservers suffice, and its usage.
+fn storage_class_row(class: &StorageClass, master: &MasterReport) -> Vec<TableCell> {
     let replicas = match class.archive_ec {
         Some(erasure_code) => format!("{}, archived {erasure_code}", class.copies),
         None => class.copies.to_string(),
-    };
-    let achievable = match class.keep_fulfillment {
-        ClassFulfillment::Yes => text_cell("yes", CellTone::Good),
-        ClassFulfillment::No => text_cell("NO: too few servers", CellTone::Bad),
-        ClassFulfillment::NoSpace => text_cell("NO: no space", CellTone::Bad),
-        ClassFulfillment::Overloaded => text_cell("not now: overloaded", CellTone::Warn),
     };
     let under_goal_tone = if class.under == 0 { CellTone::Plain } else { CellTone::Warn };
 
     vec![
         text_cell(&class.name, CellTone::Plain),
         text_cell(replicas, CellTone::Plain),
-        achievable,
+        class_fulfillment_cell(class, &master.chunkservers),
         text_cell(format_number(u64::from(class.files)), CellTone::Plain),
         text_cell(format_number(u64::from(class.directories)), CellTone::Plain),
         text_cell(format_number(class.under), under_goal_tone),
@@ -202,14 +198,7 @@ fn quota_row(quota: &DirectoryQuota) -> Vec<TableCell> {
         usage_cell(&quota.state.length, format_bytes),
         usage_cell(&quota.state.size, format_bytes),
         usage_cell(&quota.state.real_size, format_bytes),
-        match quota.blocked_in {
-            None => text_cell("ok", CellTone::Good),
-            Some(0) => text_cell("EXCEEDED: no more can be written", CellTone::Bad),
-            Some(left) => text_cell(
-                format!("soft limit exceeded: blocked in {}", format_duration(u64::from(left))),
-                CellTone::Warn,
-            ),
-        },
+        quota_state_cell(quota.pressure().map(|(_, pressure)| pressure)),
     ]
 }
 

@@ -193,7 +193,10 @@ pub fn describe_running_sync(report: &ClusterReport) -> Option<String> {
         ),
     };
 
-    let mut text = format!("{description}: {:.1} % done", sync.percent);
+    // Each resync has its own total, which a reconnection changes.
+    let total = sync.total_kib.map(|kib| format!(" of {}", format_bytes(kib.saturating_mul(1024))));
+    let total = total.unwrap_or_default();
+    let mut text = format!("{description}: {:.1} %{total} done", sync.percent);
     if let Some(left) = sync.left_kib {
         text += &format!(", {} left", format_bytes(left.saturating_mul(1024)));
     }
@@ -213,8 +216,9 @@ pub fn describe_running_sync(report: &ClusterReport) -> Option<String> {
 pub fn describe_warm_standby(report: &ClusterReport) -> Option<String> {
     let standby = WarmStandbyView::of_standby(report).filter(WarmStandbyView::is_worth_showing)?;
     report.node(&standby.node)?.agent.as_ref().filter(|agent| agent.is_ready())?;
+    let basis = if standby.is_downtime_measured { ", as in the last switchover" } else { "" };
     let downtime = standby
         .expected_downtime_ms
-        .map(|ms| format!("; expected downtime {:.0} s", ms as f64 / 1000.0));
+        .map(|ms| format!("; expected downtime {:.0} s{basis}", ms as f64 / 1000.0));
     Some(sanitize_line(&format!("{standby}{}", downtime.unwrap_or_default())))
 }

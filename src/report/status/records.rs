@@ -46,7 +46,7 @@ fn describe_last_backup(records: &OperationRecords, now: i64) -> String {
             };
             let path = last.path.display();
             sanitize_line(&format!(
-                "{}, version {} of {} in {path}{degraded}",
+                "{}, metadata version {} of {} in {path}{degraded}",
                 format_record_time(&last.time, now),
                 format_number(last.version),
                 last.node
@@ -125,7 +125,7 @@ pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String>
     let passed_drill =
         records.drill.as_ref().filter(|last| last.result == RunResult::Done.as_str());
     let times = [
-        ("backup", backup.max(scheduled(|task| matches!(task, JobTask::Backup(_))))),
+        ("metadata backup", backup.max(scheduled(|task| matches!(task, JobTask::Backup(_))))),
         (
             "test restore",
             test_restore.max(scheduled(|task| matches!(task, JobTask::TestRestore(_)))),
@@ -196,7 +196,9 @@ fn describe_job_result(result: &JobResult, now: i64) -> String {
     let time = jiff::Timestamp::from_second(result.time).unwrap_or_default().to_string();
     let mut parts = vec![format_record_time(&time, now), format!("on {}", result.node)];
     parts.extend(
-        result.metadata_version.map(|version| format!("version {}", format_number(version))),
+        result
+            .metadata_version
+            .map(|version| format!("metadata version {}", format_number(version))),
     );
     parts.extend(result.differing_kib.map(|kib| {
         if kib == 0 { "no differences".to_owned() } else { format!("{kib} KiB differed") }

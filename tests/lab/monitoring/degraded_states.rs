@@ -95,6 +95,6 @@ pub const SCENARIOS: &[LabScenario] = &[
 #[track_caller]
 fn assert_status_completes_within(w: &LabWorld, seconds: u64) {
     let begin = Instant::now();
-    w.mfsctl(&["status"], 120).assert_exit(1).assert_output(&["\nChunkservers\n"]);
+    w.mfsctl(&["status", "-v"], 120).assert_exit(1).assert_output(&["\nChunkservers\n"]);
     assert!(begin.elapsed() < Duration::from_secs(seconds), "{:?}", begin.elapsed());
 }

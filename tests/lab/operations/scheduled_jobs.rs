@@ -58,7 +58,8 @@ pub const SCENARIOS: &[LabScenario] = &[
                 == 12
         });
         w.wait_until_healthy(120);
-        w.mfsctl(&["status"], 120).assert_output(&["Last runs:      backup ", "verification"]);
+        w.mfsctl(&["status"], 120)
+            .assert_output(&["Last runs:      metadata backup ", "verification"]);
         w.mfsctl(&["status", "-v"], 120).assert_output(&[
             "/var/backups/mfs/jobs-2",
             "Last test restore: 2",

@@ -15,6 +15,10 @@ const REQUEST: ProtocolRequest =
     ProtocolRequest { name: "SCLASS_INFO", command: 542, payload: &[] };
 const DESCRIBED_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[5], ..REQUEST };
 
+/// The bit of a class's archive mode with which the master ignores the delay
+/// (`SCLASS_ARCH_MODE_FAST`).
+const ARCHIVE_AT_ONCE: u8 = 0x10;
+
 /// One storage class. In 3.0 the first nine are the goals 1–9.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StorageClass {
@@ -121,7 +125,7 @@ pub struct ArchiveRule {
     /// The placement of the archived copies or erasure-coded parts.
     #[serde(rename = "on")]
     pub placement: ChunkPlacement,
-    /// Hours after the last change.
+    /// Hours after the last change; 0 if files are archived at once.
     pub after_hours: u32,
 }
 
@@ -254,8 +258,9 @@ fn read_class(
     let admin_only = reader.read_u8()? != 0;
     let is_v4 = format != ClassInfoFormat::V3;
     let mode = reader.read_u8()?;
-    reader.read_bytes(usize::from(described))?; // which time of a file counts
+    let archive_mode = if described { reader.read_u8()? } else { 0 };
     let delay = u32::from(reader.read_u16()?);
+    let delay = if archive_mode & ARCHIVE_AT_ONCE == 0 { delay } else { 0 };
 
     // least size of archived files; time in the trash
     reader.read_bytes(match format {

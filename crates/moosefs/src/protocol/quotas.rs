@@ -6,6 +6,7 @@
 
 use serde::Serialize;
 
+use super::files::WRITE_QUOTA_RESERVE;
 use super::frame::ProtocolRequest;
 use super::wire::PayloadReader;
 use super::{ProtocolError, ReleaseVersion};
@@ -17,6 +18,9 @@ const DEFAULTS_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[1], ..REQ
 const DEFAULT_GRACE: u32 = 0;
 /// The value of the time until writes are blocked while no soft limit is exceeded.
 const NEVER_BLOCKED: u32 = u32::MAX;
+
+/// The share of the usable amount from which a quota counts as nearly full.
+const NEARLY_FULL_PERCENT: u128 = 90;
 
 /// A directory with a quota, as the master lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -38,8 +42,57 @@ pub struct DirectoryQuota {
     pub state: QuotaState,
 }
 
+impl DirectoryQuota {
+    /// Returns the limit that blocks writes or soon will. Unlike [`QuotaState::pressure`], it knows
+    /// the grace period of the soft limits.
+    pub fn pressure(&self) -> Option<(QuotaResource, QuotaPressure)> {
+        let over_soft_limit = self.blocked_in.and_then(|seconds| {
+            let is_over = |(_, usage): &(QuotaResource, QuotaUsage)| {
+                usage.soft.is_some_and(|soft| usage.used > soft)
+            };
+            let (resource, _) = self.state.by_resource().into_iter().find(is_over)?;
+            let pressure =
+                if seconds == 0 { QuotaPressure::Full } else { QuotaPressure::InGrace(seconds) };
+            Some((resource, pressure))
+        });
+        self.state.pressure().into_iter().chain(over_soft_limit).max_by_key(|(_, level)| *level)
+    }
+}
+
+/// What a quota limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuotaResource {
+    Inodes,
+    Length,
+    Size,
+    RealSize,
+}
+
+impl QuotaResource {
+    /// Returns the name that the options of `mfsctl quota set` use.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Inodes => "inodes",
+            Self::Length => "length",
+            Self::Size => "size",
+            Self::RealSize => "real-size",
+        }
+    }
+}
+
+/// How close a quota is to blocking writes, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum QuotaPressure {
+    /// Little of a hard limit is left.
+    NearlyFull,
+    /// A soft limit is exceeded, and blocks writes after this many seconds.
+    InGrace(u32),
+    /// Writes fail.
+    Full,
+}
+
 /// The usage and the quota limits of a directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct QuotaState {
     /// The seconds for which a soft limit may be exceeded. `None` means the master's default, which
     /// in 3.x is no grace at all.
@@ -79,18 +132,55 @@ impl QuotaUsage {
 
 impl QuotaState {
     /// Returns the usage and limits of all four resources.
-    fn resources(&self) -> [QuotaUsage; 4] {
-        [self.inodes, self.length, self.size, self.real_size]
+    fn by_resource(&self) -> [(QuotaResource, QuotaUsage); 4] {
+        [
+            (QuotaResource::Inodes, self.inodes),
+            (QuotaResource::Length, self.length),
+            (QuotaResource::Size, self.size),
+            (QuotaResource::RealSize, self.real_size),
+        ]
+    }
+
+    /// Returns the hard limit that blocks writes or soon will.
+    pub fn pressure(&self) -> Option<(QuotaResource, QuotaPressure)> {
+        let resources = self.by_resource().into_iter();
+        let levels =
+            resources.filter_map(|(resource, _)| Some((resource, self.pressure_on(resource)?)));
+        levels.max_by_key(|(_, level)| *level)
+    }
+
+    /// Returns whether the hard limit of `resource` blocks writes or soon will.
+    ///
+    /// Before a write, the master requires room for a whole chunk, with all its replicas
+    /// (`fs_writechunk` in mfsmaster/filesystem.c). Their number is estimated from the usage.
+    pub fn pressure_on(&self, resource: QuotaResource) -> Option<QuotaPressure> {
+        let replicas = self.real_size.used.checked_div(self.size.used).unwrap_or(1).max(1);
+        let (usage, needed) = match resource {
+            QuotaResource::Inodes => (self.inodes, 1),
+            QuotaResource::Length => (self.length, 1),
+            QuotaResource::Size => (self.size, WRITE_QUOTA_RESERVE),
+            QuotaResource::RealSize => {
+                (self.real_size, WRITE_QUOTA_RESERVE.saturating_mul(replicas))
+            }
+        };
+
+        match usage.hard?.checked_sub(needed).filter(|usable| usage.used <= *usable) {
+            None => Some(QuotaPressure::Full),
+            Some(usable) => (u128::from(usage.used) * 100
+                >= u128::from(usable) * NEARLY_FULL_PERCENT)
+                .then_some(QuotaPressure::NearlyFull),
+        }
     }
 
     /// Returns whether any soft or hard limit is set.
     pub fn has_limits(&self) -> bool {
-        self.resources().iter().any(|b| b.soft.or(b.hard).is_some())
+        self.by_resource().iter().any(|(_, usage)| usage.soft.or(usage.hard).is_some())
     }
 
     /// Returns the highest fraction that is used of any limit, or `None` without limits.
     pub fn max_used_fraction(&self) -> Option<f64> {
-        self.resources().iter().filter_map(QuotaUsage::used_fraction).max_by(f64::total_cmp)
+        let fractions = self.by_resource().map(|(_, usage)| usage.used_fraction());
+        fractions.into_iter().flatten().max_by(f64::total_cmp)
     }
 
     /// Reads all soft limits, all hard limits and then the usage, each in the order inodes, length,
@@ -166,4 +256,43 @@ pub(super) fn decode_quotas(
     })?;
     quotas.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(quotas)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_blocks_writes_when_no_whole_chunk_fits() {
+        const MIB: u64 = 1 << 20;
+        let with_size = |used_mib: u64, limit_mib: u64| {
+            let size = QuotaUsage { used: used_mib * MIB, soft: None, hard: Some(limit_mib * MIB) };
+            QuotaState { size, ..QuotaState::default() }
+        };
+        let level = |state: QuotaState| state.pressure().map(|(_, level)| level);
+
+        assert_eq!(level(with_size(31, 40)), Some(QuotaPressure::Full));
+        assert_eq!(level(with_size(936, 1000)), Some(QuotaPressure::Full));
+        assert_eq!(level(with_size(935, 1000)), Some(QuotaPressure::NearlyFull));
+        assert_eq!(level(with_size(840, 1000)), None);
+
+        let real_size = QuotaUsage { used: 300 * MIB, soft: None, hard: Some(450 * MIB) };
+        let three_replicas = QuotaState { real_size, ..with_size(100, 1000) };
+        assert_eq!(three_replicas.pressure(), Some((QuotaResource::RealSize, QuotaPressure::Full)));
+    }
+
+    #[test]
+    fn a_soft_limit_blocks_writes_after_its_grace_period() {
+        let inodes = QuotaUsage { used: 11, soft: Some(10), hard: None };
+        let level = |blocked_in: Option<u32>| {
+            let state = QuotaState { inodes, ..QuotaState::default() };
+            let path = "/a".to_owned();
+            let quota =
+                DirectoryQuota { path, inode: 2, exceeded: true, since: None, blocked_in, state };
+            quota.pressure().map(|(_, level)| level)
+        };
+
+        assert_eq!(level(Some(60)), Some(QuotaPressure::InGrace(60)));
+        assert_eq!(level(Some(0)), Some(QuotaPressure::Full));
+    }
 }

@@ -52,6 +52,9 @@ fn to_absolute_path(path: &[u8]) -> Vec<u8> {
 impl MasterClient {
     /// Resolves inodes to their paths over a connection to the master's client port. An inode that
     /// no longer exists has no path.
+    ///
+    /// MooseFS 4.59.3 omits an inode whose paths are longer than 1,024 bytes together. It is then
+    /// absent from the result. A session's `resolve_paths` has no such limit.
     pub fn resolve_paths<S: ProtocolStream + ?Sized>(
         stream: &mut S,
         inodes: &[u32],
@@ -83,14 +86,18 @@ fn decode_locations(
     while !reader.is_empty() {
         let inode = reader.read_u32()?;
         let size = reader.read_u32()? as usize;
-        let mut paths = PayloadReader::new(REQUEST.name, reader.read_bytes(size)?);
-        let places = locations.entry(inode).or_default();
-        while !paths.is_empty() {
-            let length = paths.read_u32()? as usize;
-            places.extend(InodeLocation::parse(paths.read_bytes(length)?));
-        }
+        locations.insert(inode, decode_paths(reader.read_bytes(size)?)?);
     }
     Ok(())
+}
+
+/// Decodes the paths of one inode.
+pub(super) fn decode_paths(payload: &[u8]) -> Result<Vec<InodeLocation>, ProtocolError> {
+    let paths = PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
+        let length = reader.read_u32()? as usize;
+        Ok(InodeLocation::parse(reader.read_bytes(length)?))
+    })?;
+    Ok(paths.into_iter().flatten().collect())
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::MasterQueryResult;
 use crate::health::preflight::removal::DrainProgress;
+use crate::health::replication::find_replication_obstacle;
 use crate::inventory::model::NodeRole;
 use crate::plural::format_count;
 use crate::report::format;
@@ -25,6 +26,8 @@ use crate::workflow::outcome::{interrupted_error, unfinished_error};
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Minimum time without any moved chunk after which the drain is reported as stalled.
 const MIN_DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(45 * 60);
+/// The time without any moved chunk after which the obstacle is shown, if one is known.
+const OBSTACLE_DELAY: Duration = Duration::from_secs(60);
 /// Number of consecutive polls that must report a complete drain, because a chunkserver's counters
 /// lag behind the master's.
 const REQUIRED_DRAINED_POLLS: u32 = 3;
@@ -141,23 +144,27 @@ impl NodeRemoval<'_> {
                 return Ok(());
             }
 
+            let obstacle = snapshot
+                .report
+                .master_report()
+                .filter(|_| matches!(drain, DrainProgress::Remaining(_)))
+                .filter(|_| last_progress_at.elapsed() > OBSTACLE_DELAY)
+                .and_then(|master_report| {
+                    find_replication_obstacle(&snapshot.report, master_report)
+                });
+            let is_hopeless = obstacle.as_ref().is_some_and(|obstacle| obstacle.is_permanent);
+            let note = obstacle.map_or(note, |obstacle| obstacle.explanation);
+
             operation.monitor.show_progress(
                 &self.node.name,
                 &format!("move the data of {}", self.display_name()),
                 fraction,
                 note.clone(),
             );
-            if last_progress_at.elapsed() > drain_stall_timeout(snapshot.report.master_report()) {
+            let stall_timeout = drain_stall_timeout(snapshot.report.master_report());
+            if is_hopeless || last_progress_at.elapsed() > stall_timeout {
                 let minutes = last_progress_at.elapsed().as_secs() / 60;
-                let message = match drain {
-                    DrainProgress::Remaining(remaining) => {
-                        format!(
-                            "{} left, and none was moved for {minutes} min",
-                            format_count(remaining, "chunk is")
-                        )
-                    }
-                    _ => format!("no chunk movement was observed for {minutes} min: {note}"),
-                };
+                let message = format!("no chunk movement was observed for {minutes} min: {note}");
                 return Err(unfinished_error(
                     operation,
                     &format!("{}: {message}", self.display_name()),
@@ -218,8 +225,8 @@ impl NodeRemoval<'_> {
 /// Describes what the removal waits for: the drain, or the operator lock if `lock_holder` is set.
 fn describe_wait(lock_holder: Option<&str>) -> String {
     let Some(lock_holder) = lock_holder else {
-        return "its data is being replicated elsewhere, which may take days: Ctrl-C only stops \
-                waiting, and the same command resumes the removal"
+        return "waiting until its data is replicated elsewhere, which may take days: Ctrl-C only \
+                stops waiting, and the same command resumes the removal"
             .to_owned();
     };
     let minutes = LOCK_RETRY_INTERVAL.as_secs() / 60;

@@ -10,7 +10,7 @@ use super::{FileSystemSession, FilesError, MasterStatus, SessionMessage, append_
 use crate::protocol::frame::ProtocolRequest;
 use crate::protocol::wire::PayloadReader;
 use crate::protocol::{
-    ClientSession, InodeLocation, MasterClient, MissingChunk, missing, sessions,
+    ClientSession, InodeLocation, MasterClient, MissingChunk, missing, resolve, sessions,
 };
 
 const LIST_TRASH: SessionMessage = SessionMessage { name: "FUSE_GETTRASH", command: 450 };
@@ -20,6 +20,7 @@ const SET_PATH: SessionMessage = SessionMessage { name: "FUSE_SETTRASHPATH", com
 const UNDELETE: SessionMessage = SessionMessage { name: "FUSE_UNDEL", command: 458 };
 const PURGE: SessionMessage = SessionMessage { name: "FUSE_PURGE", command: 460 };
 const LIST_SUSTAINED: SessionMessage = SessionMessage { name: "FUSE_GETSUSTAINED", command: 470 };
+const LIST_PATHS: SessionMessage = SessionMessage { name: "FUSE_PATHS", command: 486 };
 
 /// The number of buckets in the trash. A file's bucket is given by the low bits of its inode.
 const TRASH_BUCKETS: u32 = 4096;
@@ -208,11 +209,24 @@ impl FileSystemSession<'_> {
     }
 
     /// Resolves inodes to their full paths, which the names in the meta file system do not provide.
+    /// The result has every inode, and no path for one that no longer exists.
     pub fn resolve_paths(
         &mut self,
         inodes: &[u32],
     ) -> Result<BTreeMap<u32, Vec<InodeLocation>>, FilesError> {
-        Ok(MasterClient::resolve_paths(&mut self.stream, inodes)?)
+        let mut locations = MasterClient::resolve_paths(&mut self.stream, inodes)?;
+
+        let omitted = Vec::from_iter(inodes.iter().filter(|inode| !locations.contains_key(inode)));
+        let requests = omitted.iter().map(|inode| (LIST_PATHS, inode.to_be_bytes().to_vec()));
+        for (&&inode, response) in omitted.iter().zip(self.send_batch(requests.collect())?) {
+            let places = match response {
+                Ok(paths) => resolve::decode_paths(&paths)?,
+                Err(MasterStatus::ENOENT) => Vec::new(),
+                Err(status) => return Err(FilesError::Status(status)),
+            };
+            locations.insert(inode, places);
+        }
+        Ok(locations)
     }
 
     /// Lists all open files of the cluster as pairs of session id and inode.

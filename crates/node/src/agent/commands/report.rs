@@ -129,12 +129,8 @@ pub fn render_report(settings: &HaSettings) -> String {
     report.add("restarting_left", left(ha::RESTARTING));
     report.add("busy", format_yes_no(settings.path_of(ha::BUSY).exists()));
     report.add("keepalived", query_unit_state("keepalived"));
-
-    // One unit does the work of the former worker and agent, and every version of mfsctl expects
-    // both keys.
-    let service = query_unit_state("mfs-ha");
-    report.add("worker", &service);
-    report.add("agent", &service);
+    report.add("worker", query_unit_state("mfs-ha"));
+    report.add("agent", query_unit_state("mfs-ha-agent"));
     report.add("lost_since", since(ha::PEER_LOST));
     report.add("ready_age", since(ha::READINESS));
     text(ha::READINESS).lines().skip(1).for_each(|lack| report.add("lacks", lack));

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use failover_core::DrbdRole;
 use jobs::problems::{self, CLUSTER, ProblemKind};
-use jobs::{ClusterMember, HealthNotification, HealthObservation, JobsConfig, JobsState};
+use jobs::{
+    AlertTracker, ClusterMember, HealthNotification, HealthObservation, JobsConfig, JobsState,
+};
 use moosefs::protocol::{
     ChunkserverClient, ChunkserverDisk, ChunkserverInfo, MaintenanceMode, MasterClient,
     MasterReport,
@@ -78,16 +80,43 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
         None => observation.mark_unknown(CLUSTER, &[ProblemKind::VolumeCopiesDiffer]),
     }
 
+    let quota_observation = observe_quotas(&observation.observer, &report);
+
     context.update_state(|state| {
-        // An alert counts as sent only when it is queued. Otherwise the next check raises it again.
-        let mut tracker = state.alerts.clone();
-        tracker
-            .update(observation, unix_time())
-            .iter()
-            .try_for_each(|notification| queue_alert(&settings, notification))?;
-        state.alerts = tracker;
-        Ok(())
+        raise_alerts(&settings, &mut state.alerts, observation)?;
+        raise_alerts(&settings, &mut state.quota_alerts, quota_observation)
     })?
+}
+
+/// Records `observation` in `tracker`, and queues the alerts that follow. An alert counts as sent
+/// only when it is queued. Otherwise the next check raises it again.
+fn raise_alerts(
+    settings: &HaSettings,
+    tracker: &mut AlertTracker,
+    observation: HealthObservation,
+) -> Result<(), JobError> {
+    let mut updated = tracker.clone();
+    let notifications = updated.update(observation, unix_time());
+    notifications.iter().try_for_each(|notification| queue_alert(settings, notification))?;
+
+    *tracker = updated;
+    Ok(())
+}
+
+fn observe_quotas(observer: &str, report: &MasterReport) -> HealthObservation {
+    let mut observation =
+        HealthObservation { observer: observer.to_owned(), ..HealthObservation::default() };
+    let Ok(quotas) = report.optional_stats.known_quotas() else {
+        observation.mark_unknown(CLUSTER, &[ProblemKind::QuotaLow, ProblemKind::QuotaFull]);
+        return observation;
+    };
+
+    // A full quota has not recovered from being nearly full, although that is no longer reported.
+    observation.add(CLUSTER, quotas.iter().filter_map(problems::check_quota));
+    if observation.problems.iter().any(|(_, problem)| problem.kind == ProblemKind::QuotaFull) {
+        observation.mark_unknown(CLUSTER, &[ProblemKind::QuotaLow]);
+    }
+    observation
 }
 
 fn queue_alert(settings: &HaSettings, notification: &HealthNotification) -> Result<(), JobError> {

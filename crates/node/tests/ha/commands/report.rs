@@ -88,7 +88,7 @@ fn report_shows_faults_and_failed_units_without_a_running_agent() {
         "yes",
         "active",
         "failed",
-        "failed",
+        "active",
         "port 9421 is taken",
     ];
 
