@@ -110,7 +110,9 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     if args.exit_zero || health::is_healthy(&findings) {
         return Ok(());
     }
-    Err(unhealthy)
+
+    // The text has already said what is wrong.
+    Err(if prints_tables { Error::new(ErrorKind::ExitStatus(1), "") } else { unhealthy })
 }
 
 /// Returns the status of `node`, or else of the whole cluster, as JSON.
