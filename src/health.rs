@@ -1410,22 +1410,27 @@ mod tests {
                 r.master_report_mut().chunkservers[0].connected = false;
                 r.node_mut("node3").reachable = false;
             }),
-            ("chunkserver-full", "remove the other files", "moves chunks", |r| {
-                let server = &mut r.master_report_mut().chunkservers[0];
-                (server.used, server.chunks) = (server.total, 1);
-            }),
+            (
+                "chunkserver-full",
+                "`du -xah -d1 /mnt/mfs1 | sort -h | tail` on node3",
+                "moves chunks",
+                |r| {
+                    let server = &mut r.master_report_mut().chunkservers[0];
+                    (server.used, server.chunks) = (server.total, 1);
+                },
+            ),
             ("disk-error", "check the disk", "file repair", |r| {
                 let error = ::moosefs::protocol::DiskError { chunk: 1, time: 1_795_346_800 };
                 first_disk_mut(r, "node3").last_error = Some(error);
             }),
-            ("witness-majority-lost", "`mfsctl doctor`", "NODE", |r| {
+            ("witness-majority-lost", "the network between node2 and them", "provision", |r| {
                 r.facts_mut("node2").ha_agent.witnesses = Some((1, 3));
             }),
             ("master-answer-unread", "supports this MooseFS", "NODE", |r| {
                 r.master_report_mut().optional_stats.decode_errors.push("SCLASS_INFO: ?".into());
             }),
             ("chunks-undergoal", "created no replica", "files need", |r| set_copies_made(0, r)),
-            ("chunks-undergoal", "creates the replicas, 9 in", "files need", |r| {
+            ("chunks-undergoal", "created 9 replicas in the last", "files need", |r| {
                 set_copies_made(9, r)
             }),
             // These chunks have all the copies that their goal requires.

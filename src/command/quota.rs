@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState};
-use moosefs::protocol::{DirectoryQuota, InodeLocation, QuotaPressure};
+use moosefs::protocol::{DirectoryQuota, InodeLocation, QuotaPressure, QuotaResource};
 use serde_json::json;
 
 use crate::cli::value_args::accept_argument;
@@ -148,6 +148,13 @@ fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()>
         run_for_each_directory(files, &paths, |files, directory| files.query_quota(directory))
     })?;
     print_quotas(context, &cluster.name, &quotas);
+
+    let lacks_room = |quota: &QuotaState| {
+        matches!(quota.pressure(), Some((QuotaResource::Size | QuotaResource::RealSize, _)))
+    };
+    if quotas.iter().any(|(_, quota)| lacks_room(quota)) {
+        report::print_message("every write needs room for a whole chunk of 64 MiB below the limit");
+    }
     Ok(())
 }
 

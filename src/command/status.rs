@@ -139,11 +139,16 @@ fn render_output(
         OutputFormat::Json => format!("{:#}", build_document(report, node, findings)),
         OutputFormat::Prometheus => metrics::render_metrics(report, findings),
         OutputFormat::Table => {
-            let width = table::terminal_width().unwrap_or(80);
+            let terminal_width = table::terminal_width();
+            let width = terminal_width.unwrap_or(80);
             let color = context.color && args.output.is_none();
             let is_verbose = context.is_verbose();
+            let is_on_screen = terminal_width.is_some() && args.output.is_none() && !is_verbose;
             match node {
                 Some(node) => render_node_status(report, node, findings, color, width),
+                None if is_on_screen && !health::is_healthy(findings) => {
+                    report::status::render_unhealthy_on_screen(report, findings, color, width)
+                }
                 None => render_status(report, findings, color, Some(width), is_verbose),
             }
         }

@@ -66,7 +66,7 @@ impl Unavailability {
     fn remedy(self, names: &str) -> String {
         match self {
             Self::Offline => format!("bring {names} back"),
-            Self::NoDisk => format!("give {names} a working disk (`mfsctl docs disk died`)"),
+            Self::NoDisk => format!("give {names} a working disk"),
             Self::Full => format!("free up space on {names}, or add a disk"),
         }
     }

@@ -9,6 +9,7 @@ use moosefs::protocol::{
 use super::ClusterReport;
 use super::replicas::{Shortfall, ShortfallCause, find_shortfall};
 use crate::inventory::model::NodeRole;
+use crate::plural::format_count;
 
 /// Something that keeps the master from creating the missing replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub fn explain_replication(report: &ClusterReport, master_report: &MasterReport)
     let progress = describe_last_chunk_loop(master_report);
     match join_names(report, master_report, |server| !server.connected) {
         offline if offline.is_empty() => format!("all chunkservers are connected: {progress}"),
-        offline => format!("bring {offline} back, or wait: {progress}"),
+        offline => format!("bring {offline} back; otherwise {progress}"),
     }
 }
 
@@ -101,10 +102,13 @@ pub fn describe_last_chunk_loop(master_report: &MasterReport) -> String {
                 .to_owned()
         }
         Some(ChunkLoop { ended: Some(_), copied, .. }) => {
-            format!("mfsmaster creates the replicas, {copied} in its last check of all chunks")
+            format!(
+                "wait for mfsmaster's next check of all chunks, which takes 5 minutes or more; it \
+                 created {} in the last one",
+                format_count(copied, "replica")
+            )
         }
-        _ => "mfsmaster has not finished a check of all chunks since its start, and creates no \
-              replicas in its first minutes"
+        _ => "wait for mfsmaster's first check of all chunks, which takes 5 minutes or more"
             .to_owned(),
     }
 }

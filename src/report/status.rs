@@ -114,8 +114,7 @@ const WIDE_LAYOUT_MIN_WIDTH: u16 = 120;
 const SCREEN_LINES: usize = 22;
 
 /// Renders the status of the cluster: a summary, the findings and the verdict. For a healthy
-/// cluster, that fits on one screen. For an unhealthy one, the findings and the verdict do, if the
-/// terminal's `width` is given. `verbose` adds the tables of the nodes, all statistics, and the
+/// cluster, that fits on one screen. `verbose` adds the tables of the nodes, all statistics, and the
 /// details of past runs.
 ///
 /// Tables are at most `width` columns wide (60 at the least), or as wide as they need if it is
@@ -138,8 +137,7 @@ pub fn render_status(
     }
 
     if !verbose {
-        let max_lines = width.map(|_| SCREEN_LINES - verdict.lines().count());
-        return out + &problems::render_problems(findings, color, wrap_width, max_lines) + &verdict;
+        return out + &problems::render_problems(findings, color, wrap_width, None) + &verdict;
     }
 
     out += &render_tables(report, None, color, width, true);
@@ -150,6 +148,23 @@ pub fn render_status(
         }
     }
     out + &render_findings(findings, color, wrap_width) + &verdict
+}
+
+/// Renders the status of an unhealthy cluster for a terminal. The findings and the verdict fit on
+/// its screen.
+pub fn render_unhealthy_on_screen(
+    report: &ClusterReport,
+    findings: &[Finding],
+    color: bool,
+    width: u16,
+) -> String {
+    let width = usize::from(width.max(60));
+    let verdict = format!("\n{}", render_verdict(report, findings));
+    let max_lines = SCREEN_LINES - verdict.lines().count();
+
+    summary::render_summary(report, width)
+        + &problems::render_problems(findings, color, width, Some(max_lines))
+        + &verdict
 }
 
 fn render_verdict(report: &ClusterReport, findings: &[Finding]) -> String {

@@ -147,12 +147,14 @@ super::entries! {
     WITNESS_SILENT: Warning "witness-silent", "witnesses do not answer",
         "If more witnesses fail, quorum is lost.",
         "`mfsctl provision --only witnesses` starts the witnesses. If some still do not answer \
-         (`mfsctl ha status` names them), `mfsctl doctor` tests the network and the firewalls.";
+         (`mfsctl ha status` names them), check the network and the firewalls, and see `journalctl \
+         -t mfs-witness` on those nodes.";
     WITNESS_MAJORITY_LOST: Critical "witness-majority-lost",
         "quorum is lost: too few witnesses answer",
         "If a master loses its peer now, it stops serving and waits for a quorum.",
         "`mfsctl provision --only witnesses` starts the witnesses. If some still do not answer \
-         (`mfsctl ha status` names them), `mfsctl doctor` tests the network and the firewalls.";
+         (`mfsctl ha status` names them), check the network and the firewalls, and see `journalctl \
+         -t mfs-witness` on those nodes.";
     NEW_CHUNKS_UNTOLD: Warning "new-chunks-untold",
         "a chunkserver cannot report whether it has a new chunk",
         "If mfsmaster dies while a client creates a new chunk, that write fails after two minutes \

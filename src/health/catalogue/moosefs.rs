@@ -34,7 +34,8 @@ super::entries! {
     CHUNKSERVER_AWAY_PLANNED: Warning "chunkserver-away-planned",
         "a chunkserver in maintenance is offline",
         "Its chunks have one replica fewer, and are not replicated during the maintenance.",
-        "Run `mfsctl start NODE` when the work is done.";
+        "Run `mfsctl start NODE` when the work is done. If nobody has stopped it, first see `mfsctl \
+         logs NODE`.";
     CHUNKSERVER_NEVER_SEEN: Critical "chunkserver-never-seen",
         "a chunkserver in the inventory is unknown to the master",
         "Its space is not used. It never connected, or the master refuses it.",
@@ -122,8 +123,8 @@ super::entries! {
          only resized: `systemctl restart moosefs-chunkserver` on the node.";
     DISK_ERROR: Warning "disk-error", "a disk had an I/O error",
         "After a few more errors, the chunkserver stops using the disk.",
-        "Check the disk (kernel log, SMART). If it is failing, replace it (`mfsctl docs failing \
-         disk`). If it is healthy, `systemctl restart moosefs-chunkserver` on the node clears the \
+        "Check the disk (kernel log, SMART). If it is failing, replace it (`mfsctl docs A disk of a \
+         chunkserver is failing or dead`). If it is healthy, `systemctl restart moosefs-chunkserver` on the node clears the \
          error.";
     DISK_BUSY: Notice "disk-busy", "a disk is being scanned or emptied",
         "Not all of its chunks are available yet, or they are being moved.",
@@ -161,7 +162,7 @@ super::entries! {
     CHUNKSERVER_FULL: Warning "chunkserver-full", "a chunkserver is full, and others are not",
         "The chunkserver accepts no more replicas. If a storage class requires it, new files \
          cannot be written, or get too few replicas.",
-        "If other files than chunks fill its disks (`du -xsh DISK/*` on NODE), remove them. \
+        "If other files than chunks fill its disks (`du -xah -d1 DISK` on NODE), remove them. \
          Otherwise the master moves chunks away. If the chunkserver stays full, add a disk to it, \
          or add a chunkserver with the same labels.";
     QUOTA_FULL: Warning "quota-full", "a quota blocks writes",

@@ -49,6 +49,11 @@ fn check_chunkserver_connected(
         }
         Some(s) => match problems::check_chunkserver(s) {
             Some(problem) => (definition_of(problem.kind), problem.message),
+            // A daemon that exits because of a broken disk stops cleanly too.
+            None if s.maintenance != MaintenanceMode::On => (
+                &moosefs::CHUNKSERVER_AWAY_PLANNED,
+                format!("chunkserver {} is offline, since its daemon has stopped", s.id),
+            ),
             None => (
                 &moosefs::CHUNKSERVER_AWAY_PLANNED,
                 format!("chunkserver {} is offline, in maintenance", s.id),

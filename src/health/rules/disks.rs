@@ -67,7 +67,8 @@ fn check_disk_state(
 
     if let Some(problem) = problems::check_disk(disk) {
         let definition = definition_of(problem.kind);
-        let fix = report.advice_for_disk(node, &disk.path, damaged_disk_fix(report, node, disk));
+        let fix = damaged_disk_fix(report, node, disk).replace("NODE", &node.name);
+        let fix = report.advice_for_disk(node, &disk.path, &fix);
         findings.add_with_fix(definition, &node.name, problem.message, ALL_DISKS_OK, fix);
     } else if let Some(error) = disk.last_error {
         let time = jiff::Timestamp::from_second(error.time.into()).unwrap_or_default();
@@ -119,8 +120,8 @@ fn damaged_disk_fix(
          this version does not start while a disk cannot be used, unless that disk is commented \
          out in mfshdd.cfg"
     } else {
-        "see the chunkserver's log; replace the disk (`mfsctl docs disk died`), or repair it and \
-         run `systemctl restart moosefs-chunkserver` on the node"
+        "see `mfsctl logs NODE`; replace the disk (`mfsctl docs A disk of a chunkserver is failing \
+         or dead`), or first repair it and then run `systemctl restart moosefs-chunkserver` on the node"
     }
 }
 
@@ -255,16 +256,26 @@ pub fn check_cluster_space(report: &ClusterReport, findings: &mut Findings) {
             let name = report.name_of(server.address);
             let definition = definition_of(problem.kind);
             let fix = if is_filled_by_other_files(server) {
-                format!(
-                    "its chunks cannot account for the used space: remove the other files from its \
-                     disks (`du -xsh DISK/*` on {name} shows them)"
-                )
+                other_files_fix(report, &name)
             } else {
                 definition.fix_for_node(&name)
             };
             findings.add_with_fix(definition, &name, problem.message, "more than 1 % free", fix);
         }
     }
+}
+
+/// Returns the remedy for a chunkserver whose disks are filled by other files than chunks.
+fn other_files_fix(report: &ClusterReport, node: &str) -> String {
+    let disks = report.node(node).into_iter().flat_map(|node| node.disks.iter().flatten());
+    let paths = Vec::from_iter(disks.map(|disk| shell_quote(disk.path.trim_end_matches('/'))));
+    let paths = if paths.is_empty() { "DISK".to_owned() } else { paths.join(" ") };
+
+    format!(
+        "remove the other files that fill its disks: `du -xah -d1 {paths} | sort -h | tail` on \
+         {node} lists the largest; keep MooseFS's directories 00 to FF and its small hidden files; \
+         the master notices the space within two minutes"
+    )
 }
 
 /// Returns whether most of the used space would remain even if all chunks had the maximum size.

@@ -139,8 +139,11 @@ fn unreachable_active_master_fix(
         return Some(fix.to_owned());
     }
 
+    let reason = standby.agent.as_ref().and_then(|agent| agent.unhealthy_reason);
     let prefix = if is_paused {
         String::new()
+    } else if reason == Some(UnhealthyReason::NoQuorum) {
+        format!("{} cannot take over without the witnesses: let it reach them, ", standby.name)
     } else {
         format!(
             "{} takes over automatically within a minute if it can; if it does not, ",

@@ -1,5 +1,7 @@
 //! The health rule for the witnesses: [`check_witnesses`].
 
+use agent_status::UnhealthyReason;
+
 use super::super::catalogue::ha_agent;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
 use crate::inventory::layout::high_availability::WITNESS_SOCKET;
@@ -50,18 +52,39 @@ pub fn witness_minority(master: &NodeView) -> Option<(u64, u64)> {
 /// Reports each master that reaches no majority of the witnesses.
 fn check_masters_reach_quorum(report: &ClusterReport, findings: &mut Findings) {
     for node in report.with_role(NodeRole::Master).filter(|node| node.reachable) {
-        let Some((answering, total)) = witness_minority(node) else { continue };
-        let message = format!(
-            "{answering} of {}, no quorum: without its peer, this master cannot serve",
-            format_count(total, "witness answers")
-        );
+        let reason = node.agent.as_ref().and_then(|agent| agent.unhealthy_reason);
+        let answers = match witness_minority(node) {
+            Some((answering, total)) if node.facts.ha_agent.majority_in_doubt => {
+                format!("{answering} of {} answered its last query", format_count(total, "witness"))
+            }
+            Some((answering, total)) => {
+                format!("{answering} of {}", format_count(total, "witness answers"))
+            }
+            // A Primary that waits for a quorum has a finding of its own.
+            None if reason == Some(UnhealthyReason::NoQuorum) && !node.is_waiting_for_quorum() => {
+                "too few witnesses answer".to_owned()
+            }
+            None => continue,
+        };
 
-        let mut fix = ha_agent::WITNESS_MAJORITY_LOST.fix_for_node(&node.name);
-        if node.facts.ha_agent.majority_in_doubt {
-            fix += "; if they were only slow, this clears within two minutes";
-        }
+        let message = format!("{answers}, no quorum: without its peer, this master cannot serve");
+        let fix = lost_quorum_fix(report, &node.name);
         let expected = "enough witnesses for quorum";
         findings.add_with_fix(&ha_agent::WITNESS_MAJORITY_LOST, &node.name, message, expected, fix);
+    }
+}
+
+/// Returns the remedy for a master that reaches too few witnesses.
+fn lost_quorum_fix(report: &ClusterReport, master: &str) -> String {
+    let mut witnesses =
+        report.nodes.iter().filter(|node| report.inventory.ha.witnesses.contains(&node.name));
+    if witnesses.all(|node| node.reachable && !is_vote_service_stopped(node)) {
+        format!(
+            "the witnesses run, so repair the network between {master} and them: `mfsctl ha status` \
+             names those that do not answer, and `mfsctl doctor` tests the ports"
+        )
+    } else {
+        ha_agent::WITNESS_MAJORITY_LOST.fix_for_node(master)
     }
 }
 

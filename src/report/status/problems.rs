@@ -9,8 +9,8 @@ const MORE_DETAILS: &str =
 
 /// Renders the findings that are not ok. Those with the same remedy stand together, above it.
 ///
-/// With `max_lines`, it renders as many of the first remedies as fit, and only the ids of the other
-/// findings.
+/// With `max_lines`, it renders as many of the first remedies as fit, then the other warnings
+/// without theirs, and only the ids of what remains. The first remedy is always rendered.
 pub fn render_problems(
     findings: &[Finding],
     color: bool,
@@ -19,31 +19,44 @@ pub fn render_problems(
 ) -> String {
     let problems = findings.iter().filter(|finding| finding.severity > Severity::Ok);
     let groups = group_by(problems, |finding| finding.fix.as_str());
-    let blocks = Vec::from_iter(groups.iter().map(|group| render_group(group, color, width)));
 
-    let render_first = |count: usize| {
-        let omitted = describe_omitted(groups[count..].iter().flatten().copied());
-        let omitted = omitted.map(|text| wrap_paragraph("  ", &text, width)).unwrap_or_default();
-        let footer = wrap_paragraph("  ", MORE_DETAILS, width);
-        format!("\nFindings\n{}{omitted}{footer}", blocks[..count].concat())
+    let render = |with_fix: usize, with_message: usize| {
+        let mut out = "\nFindings\n".to_owned();
+        for (index, group) in groups[..with_message].iter().enumerate() {
+            out += &render_messages(group, color, width);
+            out.extend((index < with_fix).then(|| render_fix(group, width)));
+        }
+        let omitted = describe_omitted(groups[with_message..].iter().flatten().copied());
+        out.extend(omitted.map(|text| wrap_paragraph("  ", &text, width)));
+        out + &wrap_paragraph("  ", MORE_DETAILS, width)
     };
+    let Some(max_lines) = max_lines else { return render(groups.len(), groups.len()) };
 
-    // Each block has at least two lines.
-    let Some(max_lines) = max_lines else { return render_first(blocks.len()) };
-    let candidates = (1..=blocks.len().min(max_lines)).rev().map(render_first);
-    let mut fitting = candidates.filter(|text| text.lines().count() <= max_lines);
-    fitting.next().unwrap_or_else(|| render_first(blocks.len().min(1)))
+    // Each group takes at least one line.
+    let warnings = groups.iter().filter(|group| group[0].severity > Severity::Notice).count();
+    let warnings = warnings.min(max_lines);
+    let fewer_fixes = (1..=warnings).rev().map(|count| render(count, warnings));
+    let fewer_messages = (1..warnings).rev().map(|count| render(1, count));
+
+    let mut candidates = fewer_fixes.chain(fewer_messages);
+    let fitting = candidates.find(|text| text.lines().count() <= max_lines);
+    fitting.unwrap_or_else(|| render(1, groups.len().min(1)))
 }
 
-/// Renders findings that have the same remedy. Subjects with the same message share a line.
-fn render_group(group: &[&Finding], color: bool, width: usize) -> String {
+/// Renders the messages of findings. Subjects with the same message share a line.
+fn render_messages(group: &[&Finding], color: bool, width: usize) -> String {
     let mut out = String::new();
     for same in group_by(group.iter().copied(), |finding| finding.message.as_str()) {
         let subject =
             Vec::from_iter(same.iter().map(|finding| finding.subject.as_str())).join(", ");
         out += &render_finding_message(&Finding { subject, ..same[0].clone() }, color, width);
     }
-    out + &wrap_paragraph("    fix: ", &sanitize_line(&group[0].fix), width)
+    out
+}
+
+fn render_fix(group: &[&Finding], width: usize) -> String {
+    let label = if group.len() == 1 { "    fix: " } else { "    fix for these: " };
+    wrap_paragraph(label, &sanitize_line(&group[0].fix), width)
 }
 
 /// Lists the ids of `findings`, or returns `None` if there are none.
@@ -103,7 +116,7 @@ mod tests {
             [
                 "  CRITICAL node3, node4: it is away [away]",
                 "  CRITICAL node3: it is silent [silent]",
-                "    fix: start them",
+                "    fix for these: start them",
                 "  CRITICAL node5: it is full [full]",
                 "    fix: add a disk",
             ]
@@ -119,7 +132,7 @@ mod tests {
         let text = render_problems(&findings, false, 80, Some(20));
 
         assert_eq!(text.lines().count(), 20, "{text}");
-        assert!(text.contains("fix: act now") && text.contains("Also: away (193)."), "{text}");
+        assert!(text.contains("fix: act now") && text.contains("Also: away (186)."), "{text}");
         assert!(text.contains("`mfsctl doctor`"));
     }
 }
