@@ -88,3 +88,18 @@ fn a_long_message_keeps_its_beginning_and_its_end() {
     assert_eq!(quoted.lines().next(), Some("line 1"));
     assert_eq!(quoted.lines().last(), Some("line 1000"));
 }
+
+/// MooseFS's own packages create this file, unlike Debian's.
+#[test]
+fn an_empty_metadata_file_does_not_make_a_machine_used() {
+    let has_data = |content: &str| {
+        let script = "mount -t tmpfs tmpfs /var/lib && mkdir /var/lib/mfs && \
+                      printf \"$0\" >/var/lib/mfs/metadata.mfs && sh tests/lab/hosts/inspect.sh";
+        let mut unshare = std::process::Command::new("unshare");
+        let output = unshare.args(["-m", "sh", "-c", script, content]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).contains("data /var/lib/mfs has files")
+    };
+
+    assert!(!has_data("MFSM NEW"));
+    assert!(has_data("MFSM 2.0"));
+}

@@ -530,3 +530,17 @@ fn an_immutable_account_file_that_blocks_rpm_is_reported() {
         sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "dnf", "moosefs-master"]);
     assert!(code == Some(1) && stderr.contains("`chattr -ia /etc/gshadow` allows"), "{stderr}");
 }
+
+#[test]
+fn the_web_monitor_of_a_source_build_gives_way_to_the_packaged_one() {
+    let script = r#"for units in /etc/systemd/system /lib/systemd/system; do
+            mount -t tmpfs tmpfs $units && : >$units/moosefs-gui.service
+        done
+        path_is() { test "$@"; }; take_lock() { :; }; systemctl() { :; }; pidof() { :; }; sync() { :; }
+        set -- supersede; . playbooks/files/mfs-source-build.sh; ls /etc/systemd/system"#;
+
+    let mut unshare = std::process::Command::new("unshare");
+    let output = unshare.args(["-m", "sh", "-c", script]).output().unwrap();
+
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "moosefs-gui.service.before-mfsctl\n");
+}

@@ -168,8 +168,8 @@ impl Shortfall {
         };
         let need = if self.is_erasure_coding() {
             format!(
-                "{} chunkservers for {}",
-                self.placement.required_chunkservers(),
+                "{} for {}",
+                format_count(self.placement.required_chunkservers(), "chunkserver"),
                 self.placement
             )
         } else {

@@ -40,6 +40,8 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ),
     ("disk-slow", "no disk of the lab is slow; group add-remove-chunkservers runs it"),
     ("chunks-single", "a person chooses the files; group file-commands runs it"),
+    ("quota-full", "a person chooses the limit; tests/files/statements.rs runs it"),
+    ("quota-low", "quota-full has the same command"),
     ("mount-no-session", "needs a mount that the master forgot"),
     ("root-export-open", "the inventory needs a network or a password first"),
     ("meta-export-open", "the inventory needs a network and a password first"),
@@ -52,7 +54,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
         "needs the scripts of the first release; group upgrade-from-4ddd1b8 provisions them",
     ),
     ("protocol-open", "the inventory must be edited first"),
-    ("firewall-closed", "the lab's kernel has no packet filter"),
+    ("firewall-closed", "the lab's usual kernel has no packet filter"),
 ];
 
 /// Returns each finding id that a scenario passes to `apply_remedy`, with the path of that

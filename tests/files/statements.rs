@@ -51,6 +51,9 @@ fn a_quota_without_room_for_a_chunk_is_shown_as_full() {
         let table = cluster.run_ok(&["quota", "get", &format!("/{directory}")]);
         assert_eq!(table.contains("FULL"), is_full, "{table}");
     }
+
+    cluster.run_ok(&["quota", "set", "/small", "--size", "100MiB"]);
+    cluster.run_shell("dd if=/dev/zero of=small/later bs=1k count=1 conv=fsync");
 }
 
 #[test]

@@ -273,7 +273,7 @@ fn other_files_fix(report: &ClusterReport, node: &str) -> String {
 
     format!(
         "remove the other files that fill its disks: `du -xah -d1 {paths} | sort -h | tail` on \
-         {node} lists the largest; keep MooseFS's directories 00 to FF and its small hidden files; \
+         {node} lists the largest; keep MooseFS's directories 00 to FF, .chunkdb, .lock, .metaid and .write-intents; \
          the master notices the space within two minutes"
     )
 }

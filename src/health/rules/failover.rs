@@ -11,7 +11,7 @@ use super::super::quorum_wait::QUORUM_WAIT_FIX;
 use super::super::{
     ClusterReport, Findings, HaAgentView, NodeView, Severity, older_data, rejected_config, rollback,
 };
-use super::witnesses::witness_minority;
+use super::witnesses::{lost_quorum_fix, witness_minority};
 use crate::fact::drbd_status::DrbdResourceRole;
 use crate::fact::ha_report::{
     PromotionObstacle, REJECTED_SETTINGS_KIND, RollbackExtent, TimedSuspension,
@@ -177,7 +177,7 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
 
         check_vip_command(report, node, findings);
         check_failover_units(node, agent, findings);
-        check_agent_health(node, agent, findings);
+        check_agent_health(report, node, agent, findings);
     }
 }
 
@@ -222,7 +222,7 @@ fn check_failover_units(node: &NodeView, agent: &HaAgentView, findings: &mut Fin
 }
 
 /// Reports the obstacles to a master's promotion, or else the health that its HA agent reports.
-fn check_agent_health(node: &NodeView, agent: &HaAgentView, findings: &mut Findings) {
+fn check_agent_health(report: &ClusterReport, node: &NodeView, agent: &HaAgentView, findings: &mut Findings) {
     let (rejections, obstacles): (Vec<PromotionObstacle>, Vec<PromotionObstacle>) = agent
         .obstacles
         .iter()
@@ -248,6 +248,9 @@ fn check_agent_health(node: &NodeView, agent: &HaAgentView, findings: &mut Findi
             "a planned switchover is in progress",
             "none",
         );
+    } else if agent.unhealthy_reason == Some(UnhealthyReason::NoQuorum) {
+        let fix = lost_quorum_fix(report, &node.name);
+        findings.add_with_fix(&ha_agent::AGENT_UNFIT, &node.name, message, expected, fix);
     } else {
         findings.add_with_fix(
             &ha_agent::AGENT_UNFIT,

@@ -38,8 +38,8 @@ fn quota_fix(report: &ClusterReport, quota: &DirectoryQuota) -> String {
             tenant.name
         ),
         None => {
-            let soft = if is_soft { "soft-" } else { "" };
-            format!("raise it with `mfsctl quota set {path} --{soft}{} LIMIT`", resource.as_str())
+            let option = format!("--{}{}", if is_soft { "soft-" } else { "" }, resource.as_str());
+            format!("raise it with `mfsctl quota set {path} {option} LIMIT`")
         }
     };
 

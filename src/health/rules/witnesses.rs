@@ -75,7 +75,7 @@ fn check_masters_reach_quorum(report: &ClusterReport, findings: &mut Findings) {
 }
 
 /// Returns the remedy for a master that reaches too few witnesses.
-fn lost_quorum_fix(report: &ClusterReport, master: &str) -> String {
+pub fn lost_quorum_fix(report: &ClusterReport, master: &str) -> String {
     let mut witnesses =
         report.nodes.iter().filter(|node| report.inventory.ha.witnesses.contains(&node.name));
     if witnesses.all(|node| node.reachable && !is_vote_service_stopped(node)) {
