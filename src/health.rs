@@ -1166,7 +1166,7 @@ mod tests {
                     );
                 },
             ),
-            ("agent-unfit", "`mfsctl provision --only witnesses`", "the reason", |r| {
+            ("agent-unfit", "the network between node2 and them", "the reason", |r| {
                 set_agent_note(
                     lose_active_master(r),
                     "NOT healthy: neither the peer nor a majority of the witnesses can be reached",

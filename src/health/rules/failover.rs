@@ -222,7 +222,12 @@ fn check_failover_units(node: &NodeView, agent: &HaAgentView, findings: &mut Fin
 }
 
 /// Reports the obstacles to a master's promotion, or else the health that its HA agent reports.
-fn check_agent_health(report: &ClusterReport, node: &NodeView, agent: &HaAgentView, findings: &mut Findings) {
+fn check_agent_health(
+    report: &ClusterReport,
+    node: &NodeView,
+    agent: &HaAgentView,
+    findings: &mut Findings,
+) {
     let (rejections, obstacles): (Vec<PromotionObstacle>, Vec<PromotionObstacle>) = agent
         .obstacles
         .iter()

@@ -443,7 +443,7 @@ fn check_chunks_safe(context: &UpgradeContext) -> CheckResult {
         faults,
         ok_message,
         "0 missing, 0 endangered, 0 under goal, counted twice",
-        &incomplete_chunks_fix(context.report),
+        incomplete_chunks_fix(context.report),
     )
 }
 
