@@ -336,9 +336,11 @@ fn a_label_that_would_drop_copies_requires_accept() {
     );
 
     cluster.run_ok(&["class", "create", "fast", "SSD", "--accept", "storage-classes"]);
+    // MooseFS 3 stores the labels as a set.
+    let labels = if cluster.is_moosefs_4() { "SSD" } else { "DS" };
     assert_refused(
         &["class", "set", "fast", "/a", "-r"],
-        "1 instead of 2 replicas, missing: DS (5 files)",
+        &format!("1 instead of 2 replicas, missing: {labels} (5 files)"),
     );
     assert_eq!(copies(2), Some(5));
 
