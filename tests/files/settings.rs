@@ -191,7 +191,10 @@ fn raising_a_goal_can_wait_for_the_copies() {
 
     let (status, _, err) = cluster.run_mfsctl(&["goal", "set", "3", "/a", "-r"]);
     assert!(
-        status == 0 && err.contains("3 replicas are requested, but only 2 can be created"),
+        status == 0
+            && err.contains(
+                "need 3 replicas, each on a different chunkserver, but the cluster has 2"
+            ),
         "{err}"
     );
 
@@ -273,7 +276,7 @@ fn storage_classes_support_bracketed_labels_and_create_and_archive_rules() {
 
     if is_moosefs_4 {
         assert!(
-            status == 0 && err.contains("EC4+1 needs 6 chunkservers, but only 2 are connected"),
+            status == 0 && err.contains("need 6 chunkservers for EC4+1, but the cluster has 2"),
             "{err}"
         );
         assert_eq!(
